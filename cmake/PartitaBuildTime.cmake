@@ -58,7 +58,7 @@ function(partita_unity_build_kernels name)
   # Only programs that use Dft.cu may load cuFFT. The others have local names
   # that collide.
   list(FILTER sources EXCLUDE REGEX "/(Dft|BlockSparseMatmul|Gather|LayerNorm|\
-Relayout|Softmax|TopK|Transpose)\\.cu$")
+Softmax|TopK)\\.cu$")
   set_source_files_properties(${sources} TARGET_DIRECTORY ${name}
     PROPERTIES HEADER_FILE_ONLY ON)
   get_target_property(folder ${name} BINARY_DIR)

@@ -70,15 +70,28 @@ static std::vector<std::weak_ptr<std::function<void()>>> &watchers() {
   return all;
 }
 
-void partita::avoidRoutes(RouteSet routes) {
-  avoidedRoutes() |= routes;
+static void tellWatchers() {
   for (const auto &each : watchers())
     if (auto chooseAgain = each.lock())
       (*chooseAgain)();
 }
 
-std::shared_ptr<void>
-partita::watchAvoidedRoutes(std::function<void()> chooseAgain) {
+void partita::avoidRoutes(RouteSet routes) {
+  avoidedRoutes() |= routes;
+  tellWatchers();
+}
+
+std::map<std::string, int> &partita::engineChoices() {
+  thread_local std::map<std::string, int> choices;
+  return choices;
+}
+
+void partita::chooseEngines(std::map<std::string, int> choices) {
+  engineChoices() = std::move(choices);
+  tellWatchers();
+}
+
+std::shared_ptr<void> partita::watchChoices(std::function<void()> chooseAgain) {
   auto kept = std::make_shared<std::function<void()>>(std::move(chooseAgain));
   while (!watchers().empty() && watchers().back().expired())
     watchers().pop_back();

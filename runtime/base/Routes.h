@@ -16,7 +16,9 @@
 #include <bitset>
 #include <functional>
 #include <iterator>
+#include <map>
 #include <memory>
+#include <string>
 
 namespace partita {
 
@@ -113,8 +115,17 @@ bool usesSmallTiles();
 /// must be idle, and no step may have been captured.
 void avoidRoutes(RouteSet routes);
 
-/// Makes `avoidRoutes` call `chooseAgain` as long as the result is kept.
-std::shared_ptr<void> watchAvoidedRoutes(std::function<void()> chooseAgain);
+/// Returns which of a library's engines the matmul or convolution with a given
+/// description takes, counted from the library's favourite. That is the
+/// default.
+std::map<std::string, int> &engineChoices();
+/// No choice reaches this number.
+inline constexpr int kMostEngineChoices = 4;
+/// Replaces the choices, under the conditions of `avoidRoutes`.
+void chooseEngines(std::map<std::string, int> choices);
+
+/// Makes both functions call `chooseAgain` as long as the result is kept.
+std::shared_ptr<void> watchChoices(std::function<void()> chooseAgain);
 
 } // namespace partita
 

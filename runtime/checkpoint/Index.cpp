@@ -7,6 +7,7 @@
 
 #include "checkpoint/Index.h"
 
+#include "base/Routes.h"
 #include "io/Digest.h"
 #include "io/File.h"
 #include "io/Json.h"
@@ -87,6 +88,8 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
   if (state.bestStep > 0 || state.staleEvaluations > 0)
     root["best"] = {{"step", state.bestStep},
                     {"evaluations_since", state.staleEvaluations}};
+  if (!state.engines.empty())
+    root["engines"] = state.engines;
   const RunIdentity &identity = index.identity;
   if (identity.lr)
     root["identity"] = {{"lr", *identity.lr},
@@ -174,6 +177,9 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
     index.state.bestStep = count(root["best"], "step");
     index.state.staleEvaluations = count(root["best"], "evaluations_since");
   }
+  for (const auto &each : memberOf(root, "engines").items())
+    index.state.engines[each.key()] = int(std::min<std::int64_t>(
+        count(root["engines"], each.key().c_str()), kMostEngineChoices - 1));
   index.options = strings(memberOf(root, "options"));
   if (root.contains("identity")) {
     const Json &identity = memberOf(root, "identity");

@@ -61,6 +61,9 @@ struct RunState {
   /// Under DiLoCo, the file that each rank of each replica has at its site. One
   /// that could not be written has no hash.
   std::vector<std::vector<FileChecksum>> siteFiles;
+  /// The engines that were timed, or that replace faulty ones, by
+  /// "PLATFORM: CALL"; see `engineChoices`.
+  std::map<std::string, int> engines = {};
 };
 
 /// The checksum of the bytes that are added, however they are divided.

@@ -7,6 +7,8 @@
 
 #include "LibraryCalls.h"
 
+#include "base/Routes.h"
+
 #include <algorithm>
 
 using namespace partita;
@@ -88,6 +90,11 @@ static std::string textOf(const RoutedCall &call) {
          typesOf(s.factors, s.result, /*tf32=*/false) +
          when(s.transW, ", stored transposed") +
          when(!s.yPerChoice, ", summed over the choices");
+}
+
+int kernels::engineChoiceOf(const LibraryCall &call) {
+  auto found = engineChoices().find(describe(call));
+  return found == engineChoices().end() ? 0 : found->second;
 }
 
 std::string kernels::describe(const LibraryCall &call) {

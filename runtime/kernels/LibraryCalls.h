@@ -19,6 +19,8 @@ struct MatmulCall {
   MatmulSizes sizes;
   Epilogue epilogue;
   DType factors, result;
+  /// This names what the kernel was made with, where there is a choice.
+  std::string engine = {};
 };
 
 /// The factors are (x, w), (dy, w) and (x, dy).
@@ -29,6 +31,7 @@ struct ConvCall {
   ConvPass pass;
   bool hasBias;
   DType factors, result;
+  std::string engine = {};
 };
 
 struct AttentionCall {
@@ -42,8 +45,6 @@ struct AttentionCall {
 struct RoutedCall {
   RoutedSizes sizes;
   bool isGradient;
-  /// Whether it was made with cuDNN's grouped matmul.
-  bool isGrouped;
 };
 
 using LibraryCall =
@@ -60,6 +61,10 @@ constexpr double kNotableProducts = 1e8;
 /// [16, 3, 3, 3] in bf16". Calls that need different kernels have different
 /// descriptions.
 std::string describe(const LibraryCall &call);
+
+/// Returns the call's entry of `engineChoices`. A kernel with fewer engines
+/// takes its last.
+int engineChoiceOf(const LibraryCall &call);
 
 } // namespace partita::kernels
 

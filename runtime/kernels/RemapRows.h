@@ -38,12 +38,10 @@ struct RemapRows {
 
   /// Returns the first source that holds `row`, or one without data.
   PARTITA_IN_KERNEL RemapSource sourceOf(std::int64_t row) const {
-    RemapSource found;
-    // A fixed trip count keeps the sources out of a GPU's local memory.
-    for (int k = kMostSources - 1; k >= 0; --k)
-      if (row >= sources[k].start && row - sources[k].start < sources[k].held)
-        found = sources[k];
-    return found;
+    for (const RemapSource &each : sources)
+      if (std::uint64_t(row - each.start) < std::uint64_t(each.held))
+        return each;
+    return {};
   }
 
   PARTITA_IN_KERNEL float weightOf(std::int32_t entry) const {

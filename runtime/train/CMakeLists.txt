@@ -24,6 +24,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Identity.cpp
   InputComparison.cpp
   Job.cpp
+  KernelChoice.cpp
   Logging.cpp
   LogitsCheck.cpp
   LrSchedule.cpp

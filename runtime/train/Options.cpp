@@ -178,6 +178,12 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
                "processes whose steps do not overlap; never with --trace or "
                "--debug-collectives)",
                o.graphs);
+  if (program.target != "cpu")
+    line.toggle("--autotune",
+                "time the first engines of each convolution and matmul at the "
+                "start, and keep the fastest; a new run may then round "
+                "otherwise",
+                o.autotune);
   if (program.target != "cuda")
     line.onOff(
         "--comm-thread",
@@ -239,7 +245,7 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   if (!program.target.empty()) {
     line.toggle("--check-kernels",
                 "check the libraries' kernels before the run, and do without "
-                "cuDNN's attention if that is wrong",
+                "those that are wrong",
                 o.checkKernels);
     line.toggle("--libraries",
                 "print the versions of the libraries, in place of the run",

@@ -113,7 +113,7 @@ struct Options {
   /// Checks the machine in place of a run.
   bool selfCheck = false;
   /// Checks the libraries' kernels before the run.
-  bool checkKernels = false;
+  bool checkKernels = false, autotune = false;
   /// Prints the versions of the libraries in place of a run.
   bool libraries = false;
   /// A restart with a new plan costs this many seconds beside loading. If that

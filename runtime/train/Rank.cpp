@@ -92,18 +92,22 @@ Communicator &Rank::communicator(std::initializer_list<const char *> axes) {
   return make(groupAlong(grid(), index, indices));
 }
 
-static std::vector<int> firstRanks(int count) {
-  std::vector<int> ranks(count);
+/// No message leaves a replica, so sites of DiLoCo share no communicator.
+static std::vector<int> ranksOfPipeline(const Program &program, int rank) {
+  if (hasOuterStep(program))
+    return ranksOfReplica(program, replicaOf(program, rank));
+  std::vector<int> ranks(program.ranks());
   std::iota(ranks.begin(), ranks.end(), 0);
   return ranks;
 }
 
-// One group of all ranks serves every pair. A backend connects only those that
-// exchange messages.
+// One group serves every pair. A backend connects only those that exchange
+// messages.
 Pipe::Pipe(Rank &rank)
-    : Pipe(rank.make(firstRanks(rank.parts.world.size)), rank.compute,
-           rank.comm, rank.arena, rank.observer) {
+    : Pipe(rank.make(ranksOfPipeline(rank.parts.program, rank.index)),
+           rank.compute, rank.comm, rank.arena, rank.observer) {
   rank.parts.pipe = this;
+  numberPeersInJob();
 }
 
 Communicator &Rank::alone() {

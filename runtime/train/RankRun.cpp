@@ -9,6 +9,7 @@
 
 #include "base/Notes.h"
 #include "text/Quantity.h"
+#include "train/KernelChoice.h"
 #include "train/TrainingLoop.h"
 
 #include <algorithm>
@@ -104,8 +105,7 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
     RankLog::Doing doing(run.log, Activity::comm);
     run.parts.pipe->connect();
   }
-  if (job.options.checkKernels)
-    checkKernelsForRun(run, checks);
+  chooseKernels(run, checks);
   run.steps->prepare(run.world, !lacksPinnedMemory(run) && allowsGraphs(run));
   notify(callbacks, &Callback::onRunBegin);
   run.sync->begin();

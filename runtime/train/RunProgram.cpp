@@ -64,6 +64,11 @@ static int runAsThreads(const std::string &executable, Job &job,
     supervisor.print(-1, error.what());
     return supervisor.conclude(/*isFirst=*/true);
   }
+  if (job.program.target == "cuda" && ranks > 1 &&
+      job.options.channel.empty() && !job.options.quiet)
+    std::printf("ranks               are threads, which can hang under NCCL; "
+                "prefer mpirun -np %d\n",
+                ranks);
   SignalWatch signals;
   signals.onBusError([&] { supervisor.reportBusError(); });
   std::vector<std::unique_ptr<World>> worlds =

@@ -15,7 +15,6 @@
 
 #include "base/Clock.h"
 #include "base/HostShare.h"
-#include "base/Notes.h"
 #include "base/ProgramPath.h"
 #include "io/File.h"
 #include "io/Json.h"
@@ -129,52 +128,6 @@ std::string partita::describeLibraries(const TargetChecks &target,
   return libraries;
 }
 
-/// Returns the routes that any rank finds faulty. All ranks leave them, because
-/// those that repeat a layer must compute the same bits.
-static RouteSet agreeOnFaultyRoutes(RankContext &run,
-                                    const TargetChecks &target) {
-  std::string who =
-      run.program.nameOf(run.world.rank) + " on " + hostName() + ": ";
-  std::map<Route, std::string> faults;
-  std::string complaint;
-  try {
-    RankLog::Doing doing(run.log, Activity::files);
-    if (target.faultyRoutes)
-      faults = target.faultyRoutes(*run.compute);
-    else if (target.kernels)
-      target.kernels(*run.compute);
-  } catch (const JobEnded &) {
-    throw;
-  } catch (const Error &error) {
-    complaint = who + error.what();
-  }
-  RankLog::Doing doing(run.log, Activity::ranks);
-  complaint = agreeOnText(run.world, complaint);
-  if (!complaint.empty())
-    throw AgreedError("self-check: " + complaint);
-  RouteSet faulty;
-  for (const RouteInfo &each : kRoutes) {
-    auto own = faults.find(each.route);
-    const std::string why =
-        agreeOnText(run.world, own == faults.end() ? "" : who + own->second);
-    faulty[std::size_t(each.route)] = !why.empty();
-    if (!why.empty() && run.isFirst())
-      noteFallback(each.route, why + ". A slower route takes its place");
-  }
-  return faulty;
-}
-
-void partita::checkKernelsForRun(RankContext &run, const TargetChecks &target) {
-  bool isReplaced = false;
-  // What takes the place of a faulty route is checked too.
-  for (RouteSet faulty; (faulty = agreeOnFaultyRoutes(run, target)).any();) {
-    avoidRoutes(faulty);
-    isReplaced = true;
-  }
-  if (run.isFirst())
-    run.job.findings["kernels"] = isReplaced ? "replaced" : "right";
-}
-
 void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
   // Prints the lines of all ranks, or ends them all with the first complaint.
   auto conclude = [&](const std::string &lines,
@@ -215,8 +168,12 @@ void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
 
   lines.clear();
   try {
+    run.steps->finishStreams();
     if (target.kernels)
-      lines = "kernels     " + target.kernels(*run.compute) + "\n";
+      lines =
+          "kernels     " +
+          target.kernels(*run.compute, {run.arena.data(), run.arena.size()}) +
+          "\n";
   } catch (const JobEnded &) {
     throw;
   } catch (const Error &error) {

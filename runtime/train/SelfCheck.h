@@ -8,21 +8,20 @@
 #ifndef PARTITA_RUNTIME_TRAIN_SELFCHECK_H
 #define PARTITA_RUNTIME_TRAIN_SELFCHECK_H
 
-#include "base/Routes.h"
 #include "partita/backend.h"
-
-#include <map>
+#include "train/check/KernelChecks.h"
 
 namespace partita {
 
 struct TargetChecks {
   /// The libraries that the program was built with, and their versions.
   std::function<std::string()> libraries;
-  /// Compares kernels with references and says what was compared. Throws
-  /// `Error` for the first that is wrong.
-  std::function<std::string(Stream &)> kernels;
-  /// Does the same, but returns what is wrong with routes that can be avoided.
-  std::function<std::map<Route, std::string>(Stream &)> faultyRoutes = nullptr;
+  /// These are linked only together with the kernels of a target.
+  decltype(checkKernels) *kernels = nullptr;
+  decltype(findFaultyRoutes) *faultyRoutes = nullptr;
+  decltype(tryEngines) *engines = nullptr;
+  /// Returns a text that is equal where libraries list the same engines.
+  std::string (*platform)(Device &) = nullptr;
 };
 
 struct ProcessLauncher;
@@ -36,10 +35,6 @@ struct RankContext;
 
 /// Checks the machine in place of a run. Throws `AgreedError` for a defect.
 void runSelfCheck(RankContext &run, const TargetChecks &target);
-
-/// Checks the kernels before a run, and falls back from faulty routes with a
-/// note. Throws `AgreedError` for a wrong one that has no replacement.
-void checkKernelsForRun(RankContext &run, const TargetChecks &target);
 
 } // namespace partita
 

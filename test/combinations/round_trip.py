@@ -56,7 +56,7 @@ def train(flags):
 
 
 def train_and_resume(target, samples):
-    """Returns the losses. Neither a pause nor CUDA graphs may change a bit."""
+    """Returns the losses. No pause, check or CUDA graph may change a bit."""
     on, off = ("--graphs on", "--graphs off") if target == "cuda" else ("", "")
     remove("unbroken", "resumed", "state")
     losses = train(
@@ -65,7 +65,8 @@ def train_and_resume(target, samples):
     train(f"--steps {PAUSE} --checkpoint state {off} {samples}")
     again = train(
         f"--steps {STEPS} --checkpoint state --resume state --save resumed "
-        f"--eval --predict predicted --eval-data first {off} {samples}"
+        f"--eval --predict predicted --eval-data first {off} {samples} "
+        "--check-kernels"
     )
     assert again == losses, f"losses {again} after a resume, else {losses}"
     unbroken = load_file("unbroken/parameters.safetensors")

@@ -8,11 +8,12 @@
 // Makes the runtime's tiles for a GPU that is only described. convolutions.py
 // writes the calls, one in a line. Each answer has the number of tiles, of
 // those without an engine and of those without tensor cores, and the most bytes
-// that a tile stages and that its engine needs.
+// that a tile stages and that its engine needs, and then the engines.
 //
 //===----------------------------------------------------------------------===//
 
 #include "kernels/cuda/ConvTiles.h"
+#include "kernels/cuda/CudnnErrata.h"
 
 #include <iostream>
 
@@ -43,8 +44,14 @@ static bool readCall(ConvCall &call) {
 }
 
 int main(int argc, char **argv) try {
+  if (argc == 2 && argv[1] == std::string("errata")) {
+    for (const CudnnErratum &each : kCudnnErrata)
+      std::cout << int(each.pass) << ' ' << each.engine << ' ' << each.first
+                << ' ' << each.end << '\n';
+    return 0;
+  }
   if (argc != 3)
-    throw Error("expected ARCHITECTURE PROPERTIES");
+    throw Error("expected errata, or ARCHITECTURE PROPERTIES");
   const CudnnGpu gpu = {
       {std::stoi(argv[1]), cudnnGetVersion()}, nullptr, argv[2]};
   for (ConvCall call{}; readCall(call);) {
@@ -58,7 +65,10 @@ int main(int argc, char **argv) try {
         workspace = std::max(workspace, tile.cudnn->plan.workspaceBytes());
     }
     std::cout << tiles.size() << ' ' << loops << ' ' << plain << ' ' << staged
-              << ' ' << workspace << '\n';
+              << ' ' << workspace;
+    for (std::int64_t engine : enginesOf(tiles))
+      std::cout << ' ' << engine;
+    std::cout << '\n';
   }
   return 0;
 } catch (const std::exception &error) {

@@ -4,7 +4,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""The real cuDNN has an engine for each tile of real convolutions.
+"""The real cuDNN has a good engine for each tile of real convolutions.
 
 usage: convolutions.py SM...
 
@@ -12,9 +12,13 @@ It asks the cuDNN that PyTorch installs and the one that this build links. It
 needs no GPU, and checks no computed number.
 """
 
+import importlib.util
 import itertools
+import json
+import mmap
 import subprocess
 import sys
+from pathlib import Path
 from typing import NamedTuple
 
 from grouped import environment
@@ -60,14 +64,51 @@ LAYERS = {
     "shard": Layer(1, 32, 32, (161, 320, 320), shard=1),
     "first of a volume": Layer(1, 1, 16, (256, 256, 256)),
     "depthwise volumes": Layer(2, 32, 32, (128, 128, 128), groups=32),
+    "top of a U-Net": Layer(2, 32, 32, (128, 128, 128)),
+    "bottom of a U-Net": Layer(2, 128, 256, (16, 16, 16)),
     "two volumes of 2^30": Layer(2, 64, 32, (256, 256, 256)),
     "a volume of 2^32": Layer(1, 32, 32, (512, 512, 512)),
 }
 
 
-def check(capability, env, without_cores=()):
-    cases = list(itertools.product(LAYERS, range(3), range(4), (0, 1)))
-    answers = subprocess.check_output(
+def compare_errata():
+    """Each engine that the installed PyTorch avoids is on our list."""
+    torch = Path(importlib.util.find_spec("torch").origin).parent
+    rules, end = [], 0
+    with open(torch / "lib/libtorch_cuda.so", "rb") as file:
+        data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+    while (at := data.find(b'"rule_id"', end)) >= 0:
+        begin, end = data.rfind(b"\0", 0, at) + 1, data.find(b"\0", at)
+        rules += json.loads(data[begin:end])["rules"]
+    assert rules, "PyTorch keeps its errata in another form"
+    listed = subprocess.check_output(["conv-judge", "errata"], text=True)
+    ours = [tuple(map(int, line.split())) for line in listed.splitlines()]
+    for rule in rules:
+        kind = ["ConvFwd", "ConvBwdData", "ConvBwdFilter"].index(
+            rule["operation"]
+        )
+        assert any(
+            each[:2] == (kind, rule["engine"])
+            and each[2] <= rule["cudnn_version_start"]
+            and each[3] >= rule["cudnn_version_end"] % 2**64
+            for each in ours
+        ), f"add {rule} to CudnnErrata.h"
+
+
+def check_beside_another_cudnn():
+    """A program's run path names only the main library, as preloading does."""
+    env = environment()
+    driver, own, _ = env["LD_LIBRARY_PATH"].split(":", 2)
+    mixed = {
+        "LD_LIBRARY_PATH": f"{driver}:{linked_cudnn()}",
+        "LD_PRELOAD": f"{own}/libcudnn.so.9",
+    }
+    cases = [("residual", kind, 2, 0) for kind in range(3)]
+    assert ask(89, cases, env | mixed) == ask(89, cases, env)
+
+
+def ask(capability, cases, env):
+    return subprocess.check_output(
         ["conv-judge", str(capability), properties_of(capability)],
         input="\n".join(
             " ".join(str(int(each)) for each in form + LAYERS[name].words())
@@ -76,21 +117,30 @@ def check(capability, env, without_cores=()):
         env=env,
         text=True,
     ).splitlines()
-    faults = []
+
+
+def check(capability, env, without_cores=()):
+    # Turing has no bf16, which Partita refuses there.
+    precisions = range(4) if capability >= 80 else (0, 1, 3)
+    cases = list(itertools.product(LAYERS, range(3), precisions, (0, 1)))
+    answers, faults = ask(capability, cases, env), []
     for (name, kind, precision, wide), answer in zip(
         cases, answers, strict=True
     ):
-        tiles, loops, plain, staged, workspace = map(int, answer.split())
+        tiles, loops, plain, staged, workspace, *engines = map(
+            int, answer.split()
+        )
         layer, precision = LAYERS[name], PRECISIONS[precision]
-        # Turing has no bf16, which Partita refuses there.
-        if precision == "bf16" and capability < 80:
-            continue
+        # Without tensor cores, no other engine is deterministic for this one.
+        may_be_slow = (name, kind) == ("dilated", 1) and "32" in precision
         wants_cores = "16" in precision and layer.inputs % 8 == 0
         wants_cores &= (capability, name, kind) not in without_cores
         if (
             loops
             or (precision == "fp32" and plain < tiles)
             or (wants_cores and layer.groups == 1 and plain)
+            or (0 in engines and not may_be_slow)
+            or (kind == 1 and len(layer.cells) == 3 and 23 in engines)
             or staged > MOST_STAGED
             or workspace > MOST_WORKSPACE
         ):
@@ -100,6 +150,8 @@ def check(capability, env, without_cores=()):
 
 
 if __name__ == "__main__":
+    compare_errata()
+    check_beside_another_cudnn()
     for capability in map(int, sys.argv[1:]):
         check(capability, environment())
         # cuDNN 9.19 lists no engine on tensor cores for this filter gradient.

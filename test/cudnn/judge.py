@@ -38,7 +38,7 @@ GPUS = {
 }
 # The obstacles that are Partita's own choice, where cuDNN might accept. Its
 # manual ends at heads of 256 features.
-CHOSEN = re.compile("dropout masks|NaN on Hopper|MiB|heads of 512")
+CHOSEN = re.compile("dropout masks|on Hopper for|MiB|heads of 512")
 MOST_CALL_BYTES = 512 << 20
 
 

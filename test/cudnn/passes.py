@@ -124,7 +124,7 @@ def passes_of(name: str, layer: Layer) -> list[Pass]:
 
 def passes_in(name: str, source: str) -> Iterator[Pass]:
     """Yields the 16-bit passes that a program with equal shards constructs."""
-    for text in re.findall(r"AttentionSizes\{[^;]*(?=\};)", source):
+    for text in re.findall(r"\bAttentionSizes\{[^;]*(?=\};)", source):
         for pattern, replacement in (
             (r"-std::numeric_limits<float>::infinity\(\)|false", "0"),
             ("true", "1"),

@@ -50,6 +50,9 @@ struct Pipe::State {
   /// What `connect` sends. It is kept because freeing memory waits for a GPU.
   std::optional<Memory> greetings = std::nullopt;
 
+  /// If this is not empty, it has the group's ranks as mailboxes name them.
+  std::vector<int> names = {};
+
   void await(Slot &slot) {
     // The comm stream works in order, so earlier transfers have ended too.
     if (slot.transfer <= awaited)
@@ -67,7 +70,11 @@ PipeChannel::PipeChannel(Pipe &pipe, bool sends, int number, int stage,
                          const char *label, std::vector<Mailbox> mailboxes)
     : state(new State{*pipe.state, sends, number, stage, label,
                       std::move(mailboxes)}) {
-  for (const Mailbox &mailbox : state->mailboxes) {
+  const std::vector<int> &names = state->pipe.names;
+  for (Mailbox &mailbox : state->mailboxes) {
+    if (!names.empty())
+      mailbox.peer = int(std::find(names.begin(), names.end(), mailbox.peer) -
+                         names.begin());
     if (mailbox.depth < 1 || mailbox.count < 0 || mailbox.offset < 0 ||
         mailbox.stride < 0)
       throw Error("channel " + std::to_string(number) + " has a mailbox of " +
@@ -104,6 +111,8 @@ Pipe::Pipe(Communicator &group, Stream &compute, Stream &comm, std::byte *arena,
     : state(new State{group, compute, comm, arena, observer}) {}
 
 Pipe::~Pipe() = default;
+
+void Pipe::numberPeersInJob() { state->names = state->group.members(); }
 
 void Pipe::connect() {
   std::sort(state->channels.begin(), state->channels.end(),
@@ -142,11 +151,13 @@ void Pipe::connect() {
   state->comm.sync();
   std::vector<std::uint64_t> found(words.size());
   device.copyOut(found.data(), memory.data(), memory.size());
+  auto nameOf = [&](int member) {
+    return std::to_string(state->names.empty() ? member : state->names[member]);
+  };
   for (std::size_t i = 0; i < words.size(); ++i)
     if (found[i] != words[i])
-      throw Error("rank " + std::to_string(messages[i].peer) +
-                  " has other channels to rank " +
-                  std::to_string(state->group.rank()) +
+      throw Error("rank " + nameOf(messages[i].peer) +
+                  " has other channels to rank " + nameOf(state->group.rank()) +
                   " than that one expects; run the same program on all ranks");
 }
 

@@ -187,6 +187,7 @@ public:
 
   /// The compute capability, as 90 for 9.0.
   int architecture() const { return properties.major * 10 + properties.minor; }
+  int multiprocessors() const { return properties.multiProcessorCount; }
 
   /// All communication of the rank is done on this stream, in the order of
   /// issue. Throws `Error` naming the work when there is none.

@@ -127,6 +127,8 @@ public:
 
 private:
   friend class PipeChannel;
+  /// Says that mailboxes name ranks of the job, and not those of the group.
+  void numberPeersInJob();
   struct State;
   std::unique_ptr<State> state;
 };

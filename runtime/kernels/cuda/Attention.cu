@@ -64,7 +64,7 @@ struct AttentionState final : Kernel::State {
                  const AttentionPlan *original, AttentionPass pass)
       : plan(plan), queries(plan.batch * plan.heads * plan.queries) {
     choose(device, original, pass);
-    watch = watchAvoidedRoutes([this, &device, pass] {
+    watch = watchChoices([this, &device, pass] {
       if (!library || !isAvoided(library->route()))
         return;
       choose(device, /*original=*/nullptr, pass);

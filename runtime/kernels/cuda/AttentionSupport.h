@@ -284,6 +284,12 @@ inline std::string backwardObstacle(const AttentionProblem &problem,
   if (platform.generation() == 10 && problem.trainsBias && !problem.fast)
     return "cuDNN's gradient of a bias is not deterministic on this GPU; "
            "allow that with --attention fast";
+  // cudnn-frontend excludes these sizes in its backend_guard.py.
+  if (platform.generation() == 9 && platform.version < 92501 &&
+      choice.form == MaskForm::ragged && problem.depth > 192 &&
+      problem.valueDepth > 64 && problem.valueDepth <= 128)
+    return "cuDNN before 9.25.1 gives wrong gradients on Hopper for packed "
+           "rows with these sizes of heads";
   // NVIDIA/cudnn-frontend, pull request 628 and issue 1072. Ragged tensors are
   // declared with a multiple of 128 keys.
   const bool isSpared = choice.form == MaskForm::ragged ||

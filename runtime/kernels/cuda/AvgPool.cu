@@ -1,7 +1,6 @@
-//===- AvgPool.cu - Average pooling and its gradient ------------*- C++ -*-===//
+//===- AvgPool.cu - average pooling ---------------------------------------===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM
-// Exceptions.
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
@@ -20,89 +19,81 @@ using namespace partita::kernels;
 namespace {
 
 struct AvgPoolState final : Kernel::State {
-  AvgPoolState(const char *kernel, const PoolSizes &sizes, bool countIncludePad)
-      : window(kernel, sizes), inCount(window.planes * window.inCells),
-        outCount(window.planes * window.outCells),
-        countIncludePad(countIncludePad) {}
+  AvgPoolState(const char *kernel, const PoolSizes &sizes, bool countsPad)
+      : window(kernel, sizes), countsPad(countsPad), weight(commonWeight()) {}
+
+  /// Returns the weight of all windows if they have the same, and else 0.
+  float commonWeight() const {
+    float cells = 1;
+    for (const WindowAxis &axis : {window.depth, window.height, window.width}) {
+      for (int output : {0, axis.out - 1})
+        if (countOf(axis, output, countsPad) != float(axis.kernel))
+          return 0;
+      cells *= float(axis.kernel);
+    }
+    return 1 / cells;
+  }
+
+  /// Returns the cells of a window on one axis that the divisor counts.
+  __host__ __device__ static float countOf(const WindowAxis &axis, int output,
+                                           bool countsPad) {
+    const Span taps = axis.tapsOf(output);
+    return float(countsPad ? axis.tapsBefore(output, axis.padded)
+                           : taps.end - taps.first);
+  }
 
   Window window;
-  std::int64_t inCount, outCount;
-  bool countIncludePad;
+  bool countsPad;
+  float weight;
 };
 
-/// Cells of this span that the divisor counts.
-__device__ std::int64_t counted(const Span &span, bool countIncludePad) {
-  return countIncludePad ? span.padded : span.count;
+/// Returns what the sum over a window is multiplied by.
+__device__ float weightOf(const Window &window, bool countsPad, int d, int h,
+                          int w) {
+  const float cells = AvgPoolState::countOf(window.depth, d, countsPad) *
+                      AvgPoolState::countOf(window.height, h, countsPad) *
+                      AvgPoolState::countOf(window.width, w, countsPad);
+  return cells > 0 ? 1 / cells : 0.0f;
 }
 
-/// What the sum over a window is multiplied by.
-__device__ float weightOf(std::int64_t cells) {
-  return cells > 0 ? 1.0f / static_cast<float>(cells) : 0.0f;
+template <int kCount>
+__global__ void avgPoolKernel(Window window, bool countsPad, float weight,
+                              std::int64_t threads, const float *x, float *y) {
+  if (cuda::firstIndex() >= threads)
+    return;
+  const PoolThread<kCount> own(window, cuda::firstIndex(), /*isOfX=*/false);
+  const auto planes = own.planesOf(x, window.inCells);
+  // Each row has a sum of its own, which keeps a large window accurate.
+  PlaneValues row{}, total{};
+  own.forEachTap([&](int cell, int) { row.add(planes.load(cell)); },
+                 [&] {
+                   total.add(row);
+                   row = {};
+                 });
+  row.add(total, weight > 0 ? weight
+                            : weightOf(window, countsPad, own.d, own.h, own.w));
+  own.planesOf(y, window.outCells).store(own.cell, row);
 }
 
-__global__ void avgPoolKernel(Window window, bool countIncludePad,
-                              std::int64_t count, const float *x, float *y) {
-  for (std::int64_t i = cuda::firstIndex(); i < count;
-       i += cuda::indexStride()) {
-    Position at = positionOf(window, i, window.outCells);
-    Place3 place = placeOf(at.cell, window.height.out, window.width.out);
-    Span ds = spanOf(window.depth, place.d);
-    Span hs = spanOf(window.height, place.h);
-    Span ws = spanOf(window.width, place.w);
-    const float *from = x + at.x;
-    // Rows are short; their sums are added up in double precision because
-    // there may be thousands, as in a global average.
-    double sum = 0.0;
-    for (int a = 0; a < ds.count; ++a)
-      for (int b = 0; b < hs.count; ++b) {
-        int row = ((ds.first + a * window.depth.dilation) * window.height.in +
-                   hs.first + b * window.height.dilation) *
-                  window.width.in;
-        float rowSum = 0.0f;
-        for (int c = 0; c < ws.count; ++c)
-          rowSum +=
-              from[(row + ws.first + c * window.width.dilation) * window.step];
-        sum += rowSum;
-      }
-    std::int64_t cells = counted(ds, countIncludePad) *
-                         counted(hs, countIncludePad) *
-                         counted(ws, countIncludePad);
-    y[i] = static_cast<float>(sum) * weightOf(cells);
-  }
-}
-
-__global__ void avgPoolGradKernel(Window window, bool countIncludePad,
-                                  std::int64_t count, const float *dy,
+template <int kCount>
+__global__ void avgPoolGradKernel(Window window, bool countsPad, float weight,
+                                  std::int64_t threads, const float *dy,
                                   float *dx) {
-  for (std::int64_t i = cuda::firstIndex(); i < count;
-       i += cuda::indexStride()) {
-    Position at = positionOf(window, i, window.inCells);
-    Place3 place = placeOf(at.cell, window.height.in, window.width.in);
-    Outputs ds = outputsOf(window.depth, place.d);
-    Outputs hs = outputsOf(window.height, place.h);
-    Outputs ws = outputsOf(window.width, place.w);
-    const float *from = dy + at.y;
-    float sum = 0.0f;
-    for (int d = ds.first; d < ds.end; ++d) {
-      if (!covers(window.depth, d, place.d))
-        continue;
-      std::int64_t depths = counted(spanOf(window.depth, d), countIncludePad);
-      for (int h = hs.first; h < hs.end; ++h) {
-        if (!covers(window.height, h, place.h))
-          continue;
-        std::int64_t cells =
-            depths * counted(spanOf(window.height, h), countIncludePad);
-        const float *row =
-            from + (d * window.height.out + h) * window.width.out * window.step;
-        for (int w = ws.first; w < ws.end; ++w)
-          if (covers(window.width, w, place.w))
-            sum += row[w * window.step] *
-                   weightOf(cells *
-                            counted(spanOf(window.width, w), countIncludePad));
-      }
-    }
-    dx[i] = sum;
-  }
+  if (cuda::firstIndex() >= threads)
+    return;
+  const PoolThread<kCount> own(window, cuda::firstIndex(), /*isOfX=*/true);
+  const auto planes = own.planesOf(dy, window.outCells);
+  PlaneValues total{};
+  own.forEachWindow(window.depth, own.d, [&](int d, int) {
+    own.forEachWindow(window.height, own.h, [&](int h, int) {
+      own.forEachWindow(window.width, own.w, [&](int w, int) {
+        total.add(
+            planes.load((d * window.height.out + h) * window.width.out + w),
+            weight > 0 ? weight : weightOf(window, countsPad, d, h, w));
+      });
+    });
+  });
+  own.planesOf(dx, window.inCells).store(own.cell, total);
 }
 
 } // namespace
@@ -113,10 +104,12 @@ AvgPool::AvgPool(Device &, const PoolSizes &sizes, bool countIncludePad)
 
 void AvgPool::operator()(Stream &stream, const float *x, float *y) const {
   const auto &pool = as<AvgPoolState>(state);
+  const std::int64_t threads = pool.window.threadsOfY();
   stream.run("avg_pool", [&] {
-    cuda::launch(avgPoolKernel, cuda::blocksFor(pool.outCount), cuda::kThreads,
-                 0, stream, pool.window, pool.countIncludePad, pool.outCount, x,
-                 y);
+    cuda::launch(areFours(pool.window.step, {x, y}) ? avgPoolKernel<4>
+                                                    : avgPoolKernel<1>,
+                 blocksOfThreads(threads), cuda::kThreads, 0, stream,
+                 pool.window, pool.countsPad, pool.weight, threads, x, y);
   });
 }
 
@@ -126,9 +119,11 @@ AvgPoolGrad::AvgPoolGrad(Device &, const PoolSizes &sizes, bool countIncludePad)
 
 void AvgPoolGrad::operator()(Stream &stream, const float *dy, float *dx) const {
   const auto &pool = as<AvgPoolState>(state);
+  const std::int64_t threads = pool.window.threadsOfX();
   stream.run("avg_pool_grad", [&] {
-    cuda::launch(avgPoolGradKernel, cuda::blocksFor(pool.inCount),
-                 cuda::kThreads, 0, stream, pool.window, pool.countIncludePad,
-                 pool.inCount, dy, dx);
+    cuda::launch(areFours(pool.window.step, {dy, dx}) ? avgPoolGradKernel<4>
+                                                      : avgPoolGradKernel<1>,
+                 blocksOfThreads(threads), cuda::kThreads, 0, stream,
+                 pool.window, pool.countsPad, pool.weight, threads, dy, dx);
   });
 }

@@ -17,15 +17,18 @@ partita_add_runtime_library(PartitaKernelsCuda
   AvgPool.cu
   AxisMap.cpp
   BlockSparseMatmul.cu
+  BoxCopy.cpp
+  BoxKernels.cu
   CausalConv.cu
   ConvDirect.cu
   ConvTiles.cpp
   Convolution.cpp
-  CopyBoxes.cu
+  Copies.cpp
   CudnnAttention.cpp
   CudnnConv.cpp
   CudnnGraph.cpp
   CudnnInPlace.cu
+  CudnnParts.cpp
   CudnnPass.cu
   CudnnRagged.cu
   CudnnTiled.cu
@@ -48,26 +51,23 @@ partita_add_runtime_library(PartitaKernelsCuda
   MaxPool.cu
   Movement.cu
   Normalize.cu
-  Pad.cu
   Recurrent.cu
   Reduce.cu
   Reduction.cpp
-  Relayout.cu
+  Relayout.cpp
   Remap.cu
   Rotary.cu
   RoutedMatmul.cpp
   RoutedRows.cu
-  Slice.cu
   Softmax.cu
   SortChoices.cu
   TopK.cu
-  Transpose.cu
   Window.cpp
   LINK PartitaDeviceCuda PartitaKernelSizes)
 target_include_directories(PartitaKernelsCuda SYSTEM PRIVATE
   "${PARTITA_CUDNN_INCLUDE_DIR}")
 target_link_libraries(PartitaKernelsCuda PRIVATE
-  "${PARTITA_CUDNN_LIBRARY}" CUDA::cublas CUDA::cublasLt)
+  "${PARTITA_CUDNN_LIBRARY}" CUDA::cublas CUDA::cublasLt ${CMAKE_DL_LIBS})
 # Only programs with a Fourier transform load cuFFT, and ship it to other hosts.
 target_link_libraries(PartitaKernelsCuda PRIVATE
   "-Wl,--push-state,--as-needed,${CUDA_cufft_LIBRARY},--pop-state")

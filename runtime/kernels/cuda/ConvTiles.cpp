@@ -10,6 +10,8 @@
 #include "KernelState.h"
 #include "base/Routes.h"
 
+#include <set>
+
 using namespace partita;
 using namespace partita::kernels;
 
@@ -33,8 +35,9 @@ struct ConvBlock {
 
 class ConvTiler {
 public:
-  ConvTiler(const CudnnGpu &gpu, const ConvCall &call)
-      : gpu(gpu), call(call), whole(call.sizes), out(whole.out()),
+  ConvTiler(const CudnnGpu &gpu, const ConvCall &call, const Dims &skipped)
+      : gpu(gpu), call(call), skipped(skipped), whole(call.sizes),
+        out(whole.out()),
         allRows(call.pass == ConvPass::inputGrad ? whole.in[0] : out[0]) {}
 
   std::vector<ConvTile> run() {
@@ -104,7 +107,7 @@ private:
     // Plain loops compute with floats, and with channels first.
     tile.sizes.channelsLast = false;
     if (!isEmptyConv(s) && !isAvoided(Route::convCudnn))
-      tile.cudnn = planConv(gpu, s, call.pass, call.factors);
+      tile.cudnn = planConv(gpu, s, call.pass, call.factors, skipped);
     if (tile.cudnn) {
       tile.sizes = tile.cudnn->sizes;
       tile.type = call.factors;
@@ -131,14 +134,33 @@ private:
     return tile;
   }
 
+  static std::int64_t largerImageOf(const ConvSizes &s) {
+    return s.batch * std::max(s.inChannels * elementsOf(s.in),
+                              s.outChannels * elementsOf(s.out()));
+  }
+
+  /// True if halving the block, perhaps several times, lessens its handicap.
+  bool gainsByHalving(ConvBlock block, int handicap) const {
+    // Smaller tiles leave much of a GPU idle, which only the slowest ways make
+    // up for.
+    const std::int64_t fewest = handicap > 1 ? 1 << 19 : 1 << 23;
+    while (handicap > 0 && block.samples * block.rows > 1) {
+      std::int64_t &size = block.samples > 1 ? block.samples : block.rows;
+      size = (size + 1) / 2;
+      const Part part = partOf(block);
+      if (largerImageOf(part.sizes) < fewest)
+        break;
+      if (tileOf(block, part).handicap() < handicap)
+        return true;
+    }
+    return false;
+  }
+
   /// Adds a tile for the block, or else divides it.
   void add(const ConvBlock &block) {
     const ConvLimits &limits = convLimits();
     const Part part = partOf(block);
-    const ConvSizes &s = part.sizes;
-    const std::int64_t elements =
-        s.batch * std::max(s.inChannels * elementsOf(s.in),
-                           s.outChannels * elementsOf(s.out()));
+    const std::int64_t elements = largerImageOf(part.sizes);
     const std::int64_t most = block.samples > 1 ? block.samples : block.rows;
     std::int64_t pieces = (elements + limits.elements - 1) / limits.elements;
     if (pieces <= 1 || most <= 1) {
@@ -150,6 +172,8 @@ private:
       // An engine that cuDNN lacks for this size may exist for a smaller one.
       if (!tile.cudnn)
         pieces = std::min<std::int64_t>(pieces, 2);
+      if (pieces <= 1 && gainsByHalving(block, tile.handicap()))
+        pieces = 2;
       if (pieces <= 1 || most <= 1 || elements == 0)
         return tiles.push_back(std::move(tile));
     }
@@ -164,6 +188,7 @@ private:
 
   const CudnnGpu &gpu;
   const ConvCall &call;
+  const Dims &skipped;
   const ConvSizes &whole;
   const Dims out;
   const std::int64_t allRows;
@@ -178,6 +203,25 @@ bool kernels::isEmptyConv(const ConvSizes &sizes) {
 }
 
 std::vector<ConvTile> kernels::planTiles(const CudnnGpu &gpu,
-                                         const ConvCall &call) {
-  return ConvTiler(gpu, call).run();
+                                         const ConvCall &call, int choice) {
+  Dims skipped;
+  std::vector<ConvTile> tiles = ConvTiler(gpu, call, skipped).run();
+  for (; choice > 0; --choice) {
+    const Dims taken = enginesOf(tiles);
+    skipped.insert(skipped.end(), taken.begin(), taken.end());
+    std::vector<ConvTile> next = ConvTiler(gpu, call, skipped).run();
+    if (std::any_of(next.begin(), next.end(),
+                    std::mem_fn(&ConvTile::lacksEngine)))
+      break;
+    tiles = std::move(next);
+  }
+  return tiles;
+}
+
+Dims kernels::enginesOf(const std::vector<ConvTile> &tiles) {
+  std::set<std::int64_t> engines;
+  for (const ConvTile &tile : tiles)
+    if (tile.cudnn)
+      engines.insert(tile.cudnn->plan.engine());
+  return {engines.begin(), engines.end()};
 }

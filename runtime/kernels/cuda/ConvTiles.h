@@ -8,7 +8,8 @@
 // cuDNN wants its three tensors aligned, and of one type and layout. A tensor
 // that the program holds otherwise is staged in the workspace. A large
 // convolution is cut into tiles, by samples and then along the first spatial
-// axis, so that those copies stay small and no call has 2^31 elements.
+// axis, so that those copies stay small and no call has 2^31 elements. It is
+// also cut if only smaller tiles get a good engine.
 //
 //===----------------------------------------------------------------------===//
 
@@ -40,6 +41,9 @@ struct TileOperand {
   bool isStaged = false;
 };
 
+/// True if one of the three tensors has no elements.
+bool isEmptyConv(const ConvSizes &sizes);
+
 struct ConvTile {
   /// These sizes and this type describe the tensors after they are staged.
   ConvSizes sizes;
@@ -49,6 +53,11 @@ struct ConvTile {
   /// x, w and y, or their gradients.
   TileOperand operands[3];
 
+  bool lacksEngine() const { return !cudnn && !isEmptyConv(sizes); }
+  /// Extends CudnnConv::handicap to plain loops.
+  int handicap() const {
+    return cudnn ? cudnn->handicap() : lacksEngine() ? 3 : 0;
+  }
   /// Returns the bytes that a copy of operand `i` takes in the workspace.
   std::size_t bytesOf(int i) const;
   /// Returns the bytes of the copies of x and y that it always needs.
@@ -58,12 +67,14 @@ struct ConvTile {
   }
 };
 
-/// True if one of the three tensors has no elements.
-bool isEmptyConv(const ConvSizes &sizes);
-
 /// Returns tiles whose results cover that of `call`. For a filter's gradient
-/// they add up to it.
-std::vector<ConvTile> planTiles(const CudnnGpu &gpu, const ConvCall &call);
+/// they add up to it. Each further `choice` does without the engines of those
+/// before it, as long as cuDNN has others.
+std::vector<ConvTile> planTiles(const CudnnGpu &gpu, const ConvCall &call,
+                                int choice = 0);
+
+/// Returns the distinct engines of the tiles, in ascending order.
+Dims enginesOf(const std::vector<ConvTile> &tiles);
 
 } // namespace partita::kernels
 

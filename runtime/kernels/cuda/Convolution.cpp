@@ -57,34 +57,86 @@ private:
                ? aligned(convFilterGradWorkspace({kernel, tile.sizes}))
                : 0;
   }
-  void runTile(Stream &stream, const ConvTile &tile, Tensors given,
-               Store store) const;
+  void plan(Device &device);
+  void noteSlowTiles() const;
+  /// The tiles of a filter's gradient add up.
+  Store storeOf(std::size_t tile) const {
+    return call.pass == Direction::filterGrad && tile > 0 ? Store::add
+                                                          : Store::overwrite;
+  }
+  void runTile(Stream &stream, std::size_t index, Tensors given) const;
   void compute(Stream &stream, const ConvTile &tile, const Tensors &tensors,
                void *space) const;
 
   const char *kernel;
   ConvCall call;
+  int choice = 0;
   std::vector<ConvTile> tiles;
+  /// For each tile, these stage its two factors and bring its result back.
+  std::vector<std::array<BoxCopy, 3>> copies;
+  std::shared_ptr<void> watch;
 };
 
 } // namespace
 
 ConvState::ConvState(const char *kernel, Device &device, const ConvCall &call)
-    : kernel(kernel), call(call), tiles(planTiles({{}, &device}, call)) {
-  bool isSlow = false;
+    : kernel(kernel), call(call) {
+  plan(device);
+  libraryCalls().emplace_back(this->call);
+  // Only trials begin with another choice, which the program may never take.
+  if (choice == 0)
+    noteSlowTiles();
+  watch = watchChoices([this, &device] {
+    if (choice == engineChoiceOf(this->call))
+      return;
+    plan(device);
+    noteSlowTiles();
+  });
+}
+
+void ConvState::plan(Device &device) {
+  choice = engineChoiceOf(call);
+  tiles = planTiles(presentGpu(device), call, choice);
+  copies.clear();
   for (const ConvTile &tile : tiles) {
     // A filter may lie anywhere in a bucket, so it always has room for a copy.
     workspace = std::max(workspace, scratchBytes(tile) + tile.bytesOf(1) +
                                         tile.stagedBytes());
     // This refuses a tile with more elements than kernels can count.
     (void)ConvShape(kernel, tile.sizes);
-    isSlow |= !tile.cudnn && !isEmptyConv(tile.sizes);
+    auto copyOf = [&](int i) {
+      const TileOperand &operand = tile.operands[i];
+      return i == resultIndex()
+                 ? BoxCopy(kernel, tile.type, operand.type,
+                           storeOf(copies.size()),
+                           operand.change.inverse().boxes())
+                 : BoxCopy(kernel, operand.type, tile.type, Store::overwrite,
+                           operand.change.boxes());
+    };
+    copies.push_back({copyOf(0), copyOf(1), copyOf(2)});
   }
-  if (isSlow && !isAvoided(Route::convCudnn))
-    noteFallback(Route::convCudnn,
-                 describe(call) +
-                     " runs as plain loops: cuDNN has no deterministic engine "
-                     "for it within 512 MiB; try another --precision");
+  reserveWorkspace(device, workspace);
+  call.engine.clear();
+  for (std::int64_t engine : enginesOf(tiles))
+    call.engine += (call.engine.empty() ? "cuDNN's engine " : " and ") +
+                   std::to_string(engine);
+}
+
+void ConvState::noteSlowTiles() const {
+  const bool isFloat = call.factors == DType::f32 && !call.sizes.tf32;
+  for (const ConvTile &tile : tiles)
+    if (tile.lacksEngine() && !isAvoided(Route::convCudnn))
+      noteFallback(
+          Route::convCudnn,
+          describe(call) +
+              " runs as plain loops: cuDNN has no deterministic engine "
+              "for it within 512 MiB; try another --precision");
+    else if (tile.cudnn && tile.cudnn->isSlow())
+      noteOnce(describe(call) +
+               " runs on cuDNN's engine 0, which may be far slower than "
+               "planned: no other is deterministic for it on this GPU; try " +
+               (isFloat ? "--precision tf32 or 16 bits"
+                        : "another --precision or a newer cuDNN"));
 }
 
 void ConvState::run(Stream &stream, const void *first, const void *second,
@@ -96,11 +148,8 @@ void ConvState::run(Stream &stream, const void *first, const void *second,
   if (tiles.size() > 1)
     takeRoute(Route::convTiles);
   stream.run(kernel, [&] {
-    for (const ConvTile &tile : tiles)
-      runTile(stream, tile, given,
-              call.pass == Direction::filterGrad && &tile != tiles.data()
-                  ? Store::add
-                  : Store::overwrite);
+    for (std::size_t index = 0; index < tiles.size(); ++index)
+      runTile(stream, index, given);
     if (!call.hasBias)
       return;
     const ConvSizes &sizes = call.sizes;
@@ -111,8 +160,9 @@ void ConvState::run(Stream &stream, const void *first, const void *second,
   });
 }
 
-void ConvState::runTile(Stream &stream, const ConvTile &tile, Tensors given,
-                        Store store) const {
+void ConvState::runTile(Stream &stream, std::size_t index,
+                        Tensors given) const {
+  const ConvTile &tile = tiles[index];
   const int result = resultIndex();
   std::optional<std::size_t> places[3];
   std::size_t bytes = scratchBytes(tile);
@@ -123,7 +173,7 @@ void ConvState::runTile(Stream &stream, const ConvTile &tile, Tensors given,
     bool isAligned =
         reinterpret_cast<std::uintptr_t>(given[i]) % kCudnnAlignment == 0;
     if (operand.isStaged || (tile.cudnn && !isAligned) ||
-        (i == result && store == Store::add))
+        (i == result && storeOf(index) == Store::add))
       places[i] = std::exchange(bytes, bytes + tile.bytesOf(i));
   }
   auto *space = static_cast<std::byte *>(
@@ -134,14 +184,12 @@ void ConvState::runTile(Stream &stream, const ConvTile &tile, Tensors given,
       continue;
     used[i] = space + *places[i];
     if (i != result)
-      relayout(stream, tile.operands[i].change, tile.operands[i].type, given[i],
-               tile.type, space + *places[i]);
+      copies[index][i](stream, given[i], space + *places[i]);
   }
   compute(stream, tile, used, space);
   if (places[result])
-    relayout(stream, tile.operands[result].change.inverse(), tile.type,
-             used[result], call.result, const_cast<void *>(given[result]),
-             store);
+    copies[index][result](stream, used[result],
+                          const_cast<void *>(given[result]));
 }
 
 void ConvState::compute(Stream &stream, const ConvTile &tile,
@@ -167,8 +215,7 @@ prepare(const char *kernel, Device &device, const ConvSizes &sizes,
         Direction direction, Types types = {}, bool bias = false) {
   checkConv(kernel, sizes);
   const ConvCall call{sizes, direction, bias, types.factors, types.result};
-  libraryCalls().emplace_back(call);
-  return reserved(device, std::make_unique<ConvState>(kernel, device, call));
+  return std::make_unique<ConvState>(kernel, device, call);
 }
 
 //===----------------------------------------------------------------------===//

@@ -277,10 +277,7 @@ private:
 
 } // namespace
 
-CudnnGpu kernels::cudnnGpuOf(Device &device) {
-  return {{static_cast<CudaDevice &>(device).architecture(), cudnnGetVersion()},
-          &device};
-}
+CudnnGpu kernels::cudnnGpuOf(Device &device) { return presentGpu(device); }
 
 std::unique_ptr<CudnnAttention> CudnnAttention::make(const CudnnGpu &gpu,
                                                      const CudnnCall &call,

@@ -32,6 +32,8 @@ struct CudnnGpu {
   bool compiles = true;
 };
 
+CudnnGpu presentGpu(Device &device);
+/// Returns the same, or no GPU if this build has no cudnn-frontend.
 CudnnGpu cudnnGpuOf(Device &device);
 
 /// One call, in cuDNN's terms.

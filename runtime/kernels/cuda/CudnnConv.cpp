@@ -7,6 +7,8 @@
 
 #include "CudnnConv.h"
 
+#include "CudnnErrata.h"
+
 #include <map>
 
 using namespace partita;
@@ -115,51 +117,79 @@ ConvSizes withPlainPads(ConvSizes s, bool equal) {
   return s;
 }
 
-/// Tries the ways that copy least first.
-std::optional<CudnnConv> searchConv(const CudnnGpu &gpu, const ConvSizes &sizes,
-                                    ConvPass pass, DType factors) {
+/// Tensor cores read channels in groups of eight. With others cuDNN would pad
+/// them in each call.
+bool suitsTensorCores(const ConvSizes &s, DType factors) {
+  return factors != DType::f32 && s.inChannels / s.groups % 8 == 0 &&
+         s.outChannels / s.groups % 8 == 0;
+}
+
+/// Returns the plan for exactly this layout and these pads.
+std::optional<CudnnPlan> planForm(const CudnnGpu &gpu, const ConvSizes &s,
+                                  ConvPass pass, DType factors,
+                                  EngineRules rules) {
   using TensorCores = EngineRules::TensorCores;
-  // Tensor cores read channels in groups of so many. With others cuDNN would
-  // pad them in each call.
-  constexpr std::int64_t kChannelsAtOnce = 8;
-  const bool isHalf = factors != DType::f32;
-  const bool suitsTensorCores =
-      isHalf && sizes.inChannels / sizes.groups % kChannelsAtOnce == 0 &&
-      sizes.outChannels / sizes.groups % kChannelsAtOnce == 0;
-  for (bool last : {true, false})
-    for (bool equal : {false, true}) {
-      ConvSizes s = withPlainPads(sizes, equal);
-      s.channelsLast = last;
-      const bool isUneven = s.padLow != s.padHigh;
-      if ((last && !sizes.channelsLast && !suitsTensorCores) ||
-          (!equal && !isUneven) ||
-          *std::min_element(s.in.begin(), s.in.end()) < 1)
-        continue;
-      // A copy with equal pads is better than a slow engine for uneven ones.
-      EngineRules rules{TensorCores::allowed, kMostConvWorkspace, !isUneven};
-      if (!isHalf && !sizes.tf32)
-        rules.tensorCores = TensorCores::forbidden;
-      // For wide dilations on Hopper, cuDNN lists a plain engine first.
-      else if (suitsTensorCores && (isUneven || sizes.groups == 1))
-        rules.tensorCores = TensorCores::required;
-      const BackendObject conv = describeConv(s, pass, factors);
-      std::optional<CudnnPlan> plan = CudnnPlan::make(gpu, conv, rules);
-      if (!plan && !isUneven && rules.tensorCores == TensorCores::required) {
-        rules.tensorCores = TensorCores::allowed;
-        plan = CudnnPlan::make(gpu, conv, rules);
+  const bool isUneven = s.padLow != s.padHigh;
+  const BackendObject conv = describeConv(s, pass, factors);
+  // A copy with equal pads is better than a slow engine for uneven ones.
+  rules.fallsBack = !isUneven;
+  // For wide dilations on Hopper, cuDNN lists a plain engine first.
+  if (suitsTensorCores(s, factors) && (isUneven || s.groups == 1)) {
+    EngineRules strict = rules;
+    strict.tensorCores = TensorCores::required;
+    strict.isLastResort = false;
+    if (auto plan = CudnnPlan::make(gpu, conv, strict); plan || isUneven)
+      return plan;
+  }
+  if (factors == DType::f32 && !s.tf32)
+    rules.tensorCores = TensorCores::forbidden;
+  return CudnnPlan::make(gpu, conv, rules);
+}
+
+/// Tries the ways that copy least first, and engine 0 after all of them.
+std::optional<CudnnConv> searchConv(const CudnnGpu &gpu, const ConvSizes &sizes,
+                                    ConvPass pass, DType factors,
+                                    const Dims &skipped) {
+  const bool prefersLast =
+      sizes.channelsLast || suitsTensorCores(sizes, factors);
+  for (bool takesSlow : {false, true})
+    for (bool last : {prefersLast, !prefersLast})
+      for (bool equal : {false, true}) {
+        ConvSizes s = withPlainPads(sizes, equal);
+        s.channelsLast = last;
+        if ((!equal && s.padLow == s.padHigh) ||
+            *std::min_element(s.in.begin(), s.in.end()) < 1)
+          continue;
+        EngineRules rules;
+        rules.mostWorkspace = kMostConvWorkspace;
+        rules.skipped = skipped;
+        if (!takesSlow)
+          rules.skipped.push_back(0);
+        rules.isLastResort = takesSlow && last != prefersLast && equal;
+        if (auto plan = planForm(gpu, s, pass, factors, rules))
+          return CudnnConv{s, *plan};
       }
-      if (plan)
-        return CudnnConv{s, *plan};
-    }
   return std::nullopt;
+}
+
+bool applies(const CudnnErratum &erratum, const CudnnPlatform &platform,
+             const ConvSizes &sizes, ConvPass pass) {
+  return erratum.pass == pass && erratum.first <= platform.version &&
+         platform.version < erratum.end &&
+         (erratum.axes == 0 || erratum.axes == sizes.in.size()) &&
+         (erratum.generation == 0 ||
+          erratum.generation == platform.generation());
 }
 
 } // namespace
 
 std::shared_ptr<const CudnnConv> kernels::planConv(const CudnnGpu &gpu,
                                                    const ConvSizes &sizes,
-                                                   ConvPass pass,
-                                                   DType factors) {
+                                                   ConvPass pass, DType factors,
+                                                   Dims skipped) {
+  for (const CudnnErratum &erratum : kCudnnErrata)
+    if (applies(erratum, gpu.platform, sizes, pass))
+      skipped.push_back(erratum.engine);
   // A plan takes milliseconds, so layers and tiles of one shape share theirs.
   thread_local std::map<std::pair<Device *, std::vector<Dims>>,
                         std::weak_ptr<const CudnnConv>>
@@ -173,10 +203,12 @@ std::shared_ptr<const CudnnConv> kernels::planConv(const CudnnGpu &gpu,
                         sizes.strides,
                         sizes.dilations,
                         sizes.padLow,
-                        sizes.padHigh}}];
+                        sizes.padHigh,
+                        skipped}}];
   std::shared_ptr<const CudnnConv> made = entry.lock();
   if (!made)
-    if (std::optional<CudnnConv> found = searchConv(gpu, sizes, pass, factors))
+    if (std::optional<CudnnConv> found =
+            searchConv(gpu, sizes, pass, factors, skipped))
       entry = made = std::make_shared<CudnnConv>(*found);
   return made;
 }

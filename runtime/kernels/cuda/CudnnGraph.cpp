@@ -46,11 +46,15 @@ static void describeGpu([[maybe_unused]] BackendObject &to,
 #endif
 }
 
-/// Returns false if cuDNN says that it cannot do this, and nothing worse. Such
-/// statuses lie between 3000 and 3999.
+/// True if cuDNN says that it cannot do this, and nothing worse. Such statuses
+/// lie between 3000 and 3999, but so do those of a faulty installation.
+static bool isUnsupported(cudnnStatus_t status) {
+  return int(status) / 1000 == 3 && !blamesInstallation(status);
+}
+
 static bool finalizeIfSupported(const BackendObject &object) {
   cudnnStatus_t status = cudnnBackendFinalize(object.get());
-  if (int(status) / 1000 == 3)
+  if (isUnsupported(status))
     return false;
   cuda::check(status, "cudnnBackendFinalize");
   return true;
@@ -73,14 +77,11 @@ static std::vector<BackendObject> enginesFor(const CudnnGpu &gpu,
 }
 
 static std::vector<cudnnBackendNumericalNote_t>
-notesOf(const BackendObject &configuration) {
-  return configuration
-      .readObjects(CUDNN_ATTR_ENGINECFG_ENGINE, CUDNN_BACKEND_ENGINE_DESCRIPTOR,
-                   1)
-      .at(0)
-      .read(CUDNN_ATTR_ENGINE_NUMERICAL_NOTE, CUDNN_TYPE_NUMERICAL_NOTE,
-            std::vector<cudnnBackendNumericalNote_t>(
-                CUDNN_NUMERICAL_NOTE_TYPE_COUNT));
+notesOf(const BackendObject &engine) {
+  return engine.read(CUDNN_ATTR_ENGINE_NUMERICAL_NOTE,
+                     CUDNN_TYPE_NUMERICAL_NOTE,
+                     std::vector<cudnnBackendNumericalNote_t>(
+                         CUDNN_NUMERICAL_NOTE_TYPE_COUNT));
 }
 
 /// Winograd's rounding errors grow with its tiles, and ranks with other shapes
@@ -102,32 +103,51 @@ std::optional<CudnnPlan> CudnnPlan::make(const CudnnGpu &gpu,
               std::vector{prepareCudnn(*gpu.device)});
   if (!finalizeIfSupported(graph.set(CUDNN_ATTR_OPERATIONGRAPH_OPS, operation)))
     return std::nullopt;
+  bool isCramped = false;
+  cudnnStatus_t failure = CUDNN_STATUS_SUCCESS;
   for (auto mode : {CUDNN_HEUR_MODE_A, CUDNN_HEUR_MODE_FALLBACK}) {
     for (const BackendObject &configuration : enginesFor(gpu, graph, mode)) {
-      const auto notes = notesOf(configuration);
+      const BackendObject engine =
+          configuration
+              .readObjects(CUDNN_ATTR_ENGINECFG_ENGINE,
+                           CUDNN_BACKEND_ENGINE_DESCRIPTOR, 1)
+              .at(0);
+      const auto notes = notesOf(engine);
       CudnnPlan made;
+      made.isCramped = isCramped;
+      made.index =
+          engine.read(CUDNN_ATTR_ENGINE_GLOBAL_INDEX, CUDNN_TYPE_INT64, Dims(1))
+              .at(0);
       made.hasTensorCores = std::count(notes.begin(), notes.end(),
                                        CUDNN_NUMERICAL_NOTE_TENSOR_CORE) > 0;
       if (std::any_of(notes.begin(), notes.end(), spoilsResults) ||
+          std::count(rules.skipped.begin(), rules.skipped.end(), made.index) >
+              0 ||
           rules.tensorCores == (made.hasTensorCores ? TensorCores::forbidden
                                                     : TensorCores::required))
         continue;
       made.plan.set(CUDNN_ATTR_EXECUTION_PLAN_ENGINE_CONFIG, configuration);
       describeGpu(made.plan, /*isPlan=*/true, gpu);
-      if (gpu.compiles &&
-          cudnnBackendFinalize(made.plan.get()) != CUDNN_STATUS_SUCCESS)
+      if (!gpu.compiles)
+        return made;
+      // An engine may fail to compile its kernel although the next one works.
+      if (cudnnStatus_t status = cudnnBackendFinalize(made.plan.get())) {
+        failure = isUnsupported(status) ? failure : status;
         continue;
-      if (gpu.compiles)
-        made.bytes = made.plan
-                         .read(CUDNN_ATTR_EXECUTION_PLAN_WORKSPACE_SIZE,
-                               CUDNN_TYPE_INT64, Dims(1))
-                         .at(0);
+      }
+      made.bytes = made.plan
+                       .read(CUDNN_ATTR_EXECUTION_PLAN_WORKSPACE_SIZE,
+                             CUDNN_TYPE_INT64, Dims(1))
+                       .at(0);
       if (made.bytes <= rules.mostWorkspace)
         return made;
+      isCramped = true;
     }
     if (!rules.fallsBack)
       break;
   }
+  if (rules.isLastResort)
+    cuda::check(failure, "cudnnBackendFinalize");
   return std::nullopt;
 }
 

@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // A graph of a single operation is described to cuDNN's C API, and needs no
-// cudnn-frontend. Its engine is chosen by cuDNN's estimate and not by
-// measuring, so that every run on one kind of GPU gets the same one.
+// cudnn-frontend. Its engines are tried in the order of cuDNN's estimate,
+// which is the same for every run on one kind of GPU.
 //
 //===----------------------------------------------------------------------===//
 
@@ -26,6 +26,7 @@ namespace partita::kernels {
 class BackendObject {
 public:
   explicit BackendObject(cudnnBackendDescriptorType_t type) {
+    loadCudnnParts();
     cudnnBackendDescriptor_t made = nullptr;
     PARTITA_CHECK(cudnnBackendCreateDescriptor(type, &made));
     descriptor.reset(made, cudnnBackendDestroyDescriptor);
@@ -95,6 +96,10 @@ struct EngineRules {
   std::size_t mostWorkspace = SIZE_MAX;
   /// Whether the slow engines that take any shape are tried after the others.
   bool fallsBack = false;
+  /// The engines with these global indices are not taken.
+  Dims skipped = {};
+  /// Whether engines that fail to build are an error, if no other is left.
+  bool isLastResort = false;
 };
 
 class CudnnPlan {
@@ -108,6 +113,10 @@ public:
   std::size_t workspaceBytes() const { return bytes; }
   bool usesTensorCores() const { return hasTensorCores; }
 
+  std::int64_t engine() const { return index; }
+  /// True if an engine before this one only needed too much workspace.
+  bool lacksWorkspace() const { return isCramped; }
+
   /// Queues the operation. Its tensors have the identifiers 1, 2, and so on.
   void run(Stream &stream, const std::vector<const void *> &tensors,
            void *workspace) const;
@@ -115,7 +124,8 @@ public:
 private:
   BackendObject plan{CUDNN_BACKEND_EXECUTION_PLAN_DESCRIPTOR};
   std::size_t bytes = 0;
-  bool hasTensorCores = false;
+  std::int64_t index = 0;
+  bool hasTensorCores = false, isCramped = false;
 };
 
 } // namespace partita::kernels

@@ -12,8 +12,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "../Plans.h"
+#include "Divisor.h"
+#include "Fill.h"
 #include "KernelState.h"
-#include "Relayout.h"
 
 #include <algorithm>
 #include <cufft.h>
@@ -105,24 +106,27 @@ struct DftState final : Kernel::State, DftPlan {
 
 /// Copies rows to another width, and fills them with zeros. The imaginary part
 /// of a bin that is its own conjugate becomes zero too, as cuFFT demands.
-__global__ void copySpectraKernel(std::int64_t count, std::int64_t xWidth,
-                                  std::int64_t yWidth, std::int64_t length,
+__global__ void copySpectraKernel(std::int64_t bins, std::int64_t xBins,
+                                  Divisor yBins, std::int64_t length,
                                   const float *x, float *y) {
-  for (std::int64_t i = cuda::firstIndex(); i < count;
+#pragma unroll 1
+  for (std::int64_t i = cuda::firstIndex(); i < bins;
        i += cuda::indexStride()) {
-    std::int64_t column = i % yWidth;
-    bool isZero = column >= xWidth || column == 1 ||
-                  (length % 2 == 0 && column == length + 1);
-    y[i] = isZero ? 0.0f : x[i / yWidth * xWidth + column];
+    const std::int64_t row = i / yBins, bin = i - row * yBins;
+    const std::int64_t at = 2 * (row * xBins + bin);
+    const float real = bin < xBins ? x[at] : 0.0f;
+    const float imaginary = bin < xBins ? x[at + 1] : 0.0f;
+    y[2 * i] = real;
+    y[2 * i + 1] = bin == 0 || 2 * bin == length ? 0.0f : imaginary;
   }
 }
 
 void copySpectra(Stream &stream, std::int64_t rows, std::int64_t xWidth,
                  std::int64_t yWidth, std::int64_t length, const float *x,
                  float *y) {
-  cuda::launch(copySpectraKernel, cuda::blocksFor(rows * yWidth),
-               cuda::kThreads, 0, stream, rows * yWidth, xWidth, yWidth, length,
-               x, y);
+  const std::int64_t bins = rows * yWidth / 2;
+  cuda::launch(copySpectraKernel, cuda::blocksFor(bins), cuda::kThreads, 0,
+               stream, bins, xWidth / 2, Divisor(yWidth / 2), length, x, y);
 }
 
 bool holdsPairs(const float *data) {

@@ -21,35 +21,37 @@
 namespace partita::kernels {
 
 /// A size that kernels divide by. Dividends must not be negative.
-class Divisor {
+template <typename Int, typename Wide> class BasicDivisor {
+  using Bits = std::make_unsigned_t<Int>;
+  static constexpr int kBits = 8 * sizeof(Int);
+
 public:
-  Divisor(std::int64_t value = 0) : value(value) {
+  BasicDivisor(Int value = 0) : value(value) {
     if (value < 1)
       return;
     while ((value - 1) >> shift > 0)
       ++shift;
-    reciprocal = static_cast<std::uint64_t>(
-        ((__uint128_t(1) << (63 + shift)) + value - 1) / value);
+    reciprocal = Bits(((Wide(1) << (kBits - 1 + shift)) + value - 1) / value);
   }
 
-  PARTITA_IN_KERNEL operator std::int64_t() const { return value; }
+  PARTITA_IN_KERNEL operator Int() const { return value; }
 
-  PARTITA_IN_KERNEL friend std::int64_t operator/(std::int64_t n,
-                                                  const Divisor &d) {
-    auto high = static_cast<std::uint64_t>(
-        __uint128_t(std::uint64_t(n) << 1) * d.reciprocal >> 64);
-    return static_cast<std::int64_t>(high >> d.shift);
+  PARTITA_IN_KERNEL friend Int operator/(Int n, const BasicDivisor &d) {
+    return Int(Bits(Wide(Bits(n) << 1) * d.reciprocal >> kBits) >> d.shift);
   }
-  PARTITA_IN_KERNEL friend std::int64_t operator%(std::int64_t n,
-                                                  const Divisor &d) {
+  PARTITA_IN_KERNEL friend Int operator%(Int n, const BasicDivisor &d) {
     return n - n / d * d.value;
   }
 
 private:
-  std::int64_t value;
-  /// The reciprocal is 2^(63 + shift) / value, rounded up.
-  std::uint64_t reciprocal = 0, shift = 0;
+  Int value;
+  /// The reciprocal is 2^(kBits - 1 + shift) / value, rounded up.
+  Bits reciprocal = 0, shift = 0;
 };
+
+using Divisor = BasicDivisor<std::int64_t, __uint128_t>;
+/// This one divides in three instructions.
+using ShortDivisor = BasicDivisor<int, std::uint64_t>;
 
 } // namespace partita::kernels
 

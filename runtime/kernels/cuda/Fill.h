@@ -21,6 +21,10 @@ namespace partita::kernels {
 /// y[0..count) = value, queued on the stream.
 void fill(Stream &stream, float value, float *y, std::int64_t count);
 
+/// Queues y[0..count) = x. The types are f32, bf16 or f16.
+void convert(Stream &stream, std::int64_t count, DType xType, const void *x,
+             DType yType, void *y);
+
 /// Adds bias[c] to y [outer, channels, inner], which has `count` elements of
 /// `type`, and with `relu` takes the maximum with 0, queued on the stream.
 void addBias(Stream &stream, const float *bias, bool relu, DType type, void *y,

@@ -110,8 +110,7 @@ struct OverPositions : AddPairs {
   template <int kCount>
   __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t output,
                                        int step) const {
-    Pack<kCount> gradients = dy.loadUnaligned<kCount>(offset);
-    Pack<kCount> inputs = x.loadUnaligned<kCount>(offset);
+    const auto [gradients, inputs] = dy.loadWith<kCount>(x, offset);
     Terms<kCount, Term> all;
 #pragma unroll
     for (int k = 0; k < kCount; ++k, output += step)

@@ -13,6 +13,7 @@
 
 #include "KernelState.h"
 
+#include "CudnnAttention.h"
 #include "Libraries.h"
 #include "device/cuda/Scratch.h"
 
@@ -82,6 +83,7 @@ Lane &laneOf(Stream &stream) {
 }
 
 cudnnHandle_t cudnnIn(Lane &lane) {
+  kernels::loadCudnnParts();
   if (!lane.cudnn)
     PARTITA_CHECK(cudnnCreate(&lane.cudnn));
   return lane.cudnn;
@@ -110,6 +112,11 @@ void *kernels::workspace(Stream &stream, std::size_t bytes) {
 
 cudnnHandle_t kernels::prepareCudnn(Device &device) {
   return cudnnIn(lanesOf(device).compute);
+}
+
+kernels::CudnnGpu kernels::presentGpu(Device &device) {
+  return {{static_cast<CudaDevice &>(device).architecture(), cudnnGetVersion()},
+          &device};
 }
 
 cublasLtHandle_t kernels::cublasLtOf(Device &device) {
@@ -186,6 +193,9 @@ void cuda::check(cudnnStatus_t status, const char *call) {
   const char *advice =
       status == CUDNN_STATUS_NOT_INITIALIZED
           ? "check that driver and cuDNN fit together and that memory is free"
+      : kernels::blamesInstallation(status)
+          ? "cuDNN lacks one of its libraries or does not fit the driver; "
+            "install it anew, or a newer driver"
           : "CUDNN_LOGLEVEL_DBG=1 CUDNN_LOGDEST_DBG=stderr makes the library "
             "tell more";
   char detail[256] = "";

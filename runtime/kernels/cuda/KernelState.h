@@ -35,6 +35,11 @@ constexpr std::size_t aligned(std::size_t bytes) {
   return (bytes + 255) / 256 * 256;
 }
 
+/// Returns the blocks of a kernel whose threads take no loop over the grid.
+constexpr unsigned blocksOfThreads(std::int64_t threads) {
+  return unsigned((threads + cuda::kThreads - 1) / cuda::kThreads);
+}
+
 /// Makes sure that `workspace` gives `bytes` bytes on this device's compute
 /// stream. Called by constructors, so that calls allocate nothing.
 void reserveWorkspace(Device &device, std::size_t bytes);

@@ -6,9 +6,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A warp takes a row. Its first pass reads from memory, the others from the
-// caches. The gradient's blocks each sum their rows' terms of dgamma, dbeta and
-// dbias, and a second kernel adds the blocks' sums.
+// A row has more threads the wider it is. Its first pass reads from memory, the
+// others from the caches. The gradient's blocks each sum their rows' terms of
+// dgamma, dbeta and dbias, and a second kernel adds the blocks' sums.
 //
 //===----------------------------------------------------------------------===//
 
@@ -26,9 +26,22 @@ using namespace partita::kernels;
 
 namespace {
 
-constexpr int kWarps = cuda::kThreads / kWarp;
-/// Rows that a block of the gradient takes at once.
-constexpr int kTile = 2 * kWarps;
+/// Returns the least power of two of threads that have at most `each` of a
+/// row's elements, or all those of a block.
+int threadsOfRow(std::int64_t width, std::int64_t each) {
+  int threads = 1;
+  while (threads < int(cuda::kThreads) && threads * each < width)
+    threads *= 2;
+  return threads;
+}
+
+/// A block has the threads of a row along x, and its rows along y.
+dim3 blockOf(const LayerNormSizes &sizes) {
+  constexpr int kElementsOfThread = 32, kFewest = 4;
+  const auto threads =
+      unsigned(std::max(threadsOfRow(sizes.width, kElementsOfThread), kFewest));
+  return {threads, cuda::kThreads / threads};
+}
 
 struct Forward {
   Packs x, branch, gamma, beta, y, sum;
@@ -42,23 +55,43 @@ struct Statistics {
   float mean, inverse;
 };
 
-struct Add {
-  __device__ float operator()(float a, float b) const { return a + b; }
-};
-
-/// Of a row whose lanes have these sums.
+/// Returns the mean of a row whose threads have these sums. Whole warps call
+/// this, and the whole block does if a row has several warps.
 __device__ float meanOf(float sum, std::int64_t width) {
-  return combineLanes<kWarp>(sum, Add()) / static_cast<float>(width);
+  __shared__ float ofWarps[cuda::kThreads / kWarp];
+#pragma unroll
+  for (unsigned distance = kWarp / 2; distance > 0; distance /= 2)
+    if (distance < blockDim.x)
+      sum += __shfl_xor_sync(0xFFFFFFFFu, sum, int(distance), kWarp);
+  if (const unsigned warps = blockDim.x / kWarp; warps > 1) {
+    if (threadIdx.x % kWarp == 0)
+      ofWarps[threadIdx.y * warps + threadIdx.x / kWarp] = sum;
+    __syncthreads();
+    sum = 0.0f;
+#pragma unroll 1
+    for (unsigned i = 0; i < warps; ++i)
+      sum += ofWarps[threadIdx.y * warps + i];
+    __syncthreads();
+  }
+  return sum / static_cast<float>(width);
+}
+
+/// Returns where a thread begins in its row. Behind the last row it has no
+/// elements, and only takes part in `meanOf`.
+template <int kCount>
+__device__ std::int64_t firstColumn(const LayerNormSizes &sizes,
+                                    std::int64_t row) {
+  return row < sizes.rows ? std::int64_t(threadIdx.x) * kCount : sizes.width;
 }
 
 template <int kCount>
 __global__ void layerNormKernel(LayerNormSizes sizes, Forward t) {
-  const std::int64_t width = sizes.width, step = kWarp * kCount;
-  const std::int64_t first = std::int64_t(laneIndex<kWarp>()) * kCount;
+  const std::int64_t width = sizes.width, step = blockDim.x * kCount;
   const Packs s = t.branch ? t.sum : t.x;
-  for (std::int64_t r = firstPosition<kWarp>(); r < sizes.rows;
-       r += positionStride<kWarp>()) {
-    std::int64_t row = r * width;
+  for (std::int64_t top = blockIdx.x * blockDim.y; top < sizes.rows;
+       top += gridDim.x * blockDim.y) {
+    const std::int64_t row = (top + threadIdx.y) * width;
+    const std::int64_t first = firstColumn<kCount>(sizes, top + threadIdx.y);
     float total = 0.0f, squares = 0.0f;
     for (std::int64_t i = first; i < width; i += step) {
       Pack<kCount> v = t.x.load<kCount>(row + i);
@@ -91,12 +124,12 @@ __global__ void layerNormKernel(LayerNormSizes sizes, Forward t) {
   }
 }
 
-/// Writes dx of the row that begins at offset `row`.
+/// Writes dx of row `r`.
 template <int kCount>
 __device__ Statistics differentiateRow(const LayerNormSizes &sizes,
-                                       const Backward &t, std::int64_t row) {
-  const std::int64_t width = sizes.width, step = kWarp * kCount;
-  const std::int64_t first = std::int64_t(laneIndex<kWarp>()) * kCount;
+                                       const Backward &t, std::int64_t r) {
+  const std::int64_t width = sizes.width, step = blockDim.x * kCount;
+  const std::int64_t row = r * width, first = firstColumn<kCount>(sizes, r);
   float total = 0.0f;
   for (std::int64_t i = first; i < width && !sizes.rms; i += step) {
     Pack<kCount> s = t.s.load<kCount>(row + i);
@@ -137,40 +170,71 @@ __device__ Statistics differentiateRow(const LayerNormSizes &sizes,
   return {mean, inverse};
 }
 
-/// `partials` is [blocks, 3, width] or null.
+/// A block of the gradient takes tiles of `rows`. For their sums its threads
+/// form `slots` groups, each of which takes every such row.
+struct GradTiles {
+  /// This is [blocks, slots, sums, width].
+  float *partials;
+  int rows, slots;
+  /// So many of dgamma, dbeta and dbias are summed, in this order.
+  std::int64_t sums;
+};
+
+template <int kCount>
+__device__ void sumTile(const Backward &t, const GradTiles &tiles,
+                        std::int64_t width, std::int64_t top, int rows,
+                        const Statistics *statistics, bool isFirst) {
+  const int thread = int(threadIdx.y * blockDim.x + threadIdx.x);
+  const int columns = int(cuda::kThreads) / tiles.slots,
+            slot = thread / columns;
+  const Packs partial(tiles.partials +
+                      (blockIdx.x * tiles.slots + slot) * tiles.sums * width);
+  for (std::int64_t i = thread % columns * kCount; i < width;
+       i += columns * kCount) {
+    Pack<kCount> sums[3] = {};
+#pragma unroll
+    for (int j = 0; j < 3; ++j)
+      if (!isFirst && j < tiles.sums)
+        sums[j] = partial.load<kCount>(j * width + i);
+    for (int r = slot; r < rows; r += tiles.slots) {
+      const std::int64_t at = (top + r) * width + i;
+      const Pack<kCount> dy = t.dy.load<kCount>(at), s = t.s.load<kCount>(at);
+      const Pack<kCount> dx =
+          tiles.sums == 3 ? t.dx.load<kCount>(at) : Pack<kCount>{};
+#pragma unroll
+      for (int k = 0; k < kCount; ++k) {
+        sums[0].at[k] +=
+            dy.at[k] * (s.at[k] - statistics[r].mean) * statistics[r].inverse;
+        sums[1].at[k] += dy.at[k];
+        sums[2].at[k] += dx.at[k];
+      }
+    }
+#pragma unroll
+    for (int j = 0; j < 3; ++j)
+      if (j < tiles.sums)
+        partial.store(j * width + i, sums[j]);
+  }
+}
+
 template <int kCount>
 __global__ void layerNormGradKernel(LayerNormSizes sizes, Backward t,
-                                    float *partials) {
-  __shared__ Statistics statistics[kTile];
-  const std::int64_t width = sizes.width;
-  const std::int64_t start = std::int64_t(blockIdx.x) * kTile;
-  for (std::int64_t first = start; first < sizes.rows;
-       first += std::int64_t(gridDim.x) * kTile) {
-    int rows = sizes.rows - first < kTile ? int(sizes.rows - first) : kTile;
-    for (int r = static_cast<int>(threadIdx.x) / kWarp; r < rows; r += kWarps) {
-      Statistics own = differentiateRow<kCount>(sizes, t, (first + r) * width);
-      if (laneIndex<kWarp>() == 0)
-        statistics[r] = own;
+                                    GradTiles tiles) {
+  __shared__ Statistics statistics[cuda::kThreads];
+  const std::int64_t start = std::int64_t(blockIdx.x) * tiles.rows;
+  for (std::int64_t top = start; top < sizes.rows;
+       top += std::int64_t(gridDim.x) * tiles.rows) {
+    const int rows =
+        sizes.rows - top < tiles.rows ? int(sizes.rows - top) : tiles.rows;
+    for (int r = 0; r < rows; r += int(blockDim.y)) {
+      const Statistics own =
+          differentiateRow<kCount>(sizes, t, top + r + threadIdx.y);
+      if (threadIdx.x == 0)
+        statistics[r + threadIdx.y] = own;
     }
-    if (!partials)
+    if (tiles.sums == 0)
       continue;
     __syncthreads();
-    float *partial = partials + 3 * width * blockIdx.x;
-    for (std::int64_t i = threadIdx.x; i < width; i += blockDim.x) {
-      float dgamma = first == start ? 0.0f : partial[i];
-      float dbeta = first == start ? 0.0f : partial[width + i];
-      float dbias = first == start ? 0.0f : partial[2 * width + i];
-      for (int r = 0; r < rows; ++r) {
-        std::int64_t at = (first + r) * width + i;
-        float dy = t.dy.load<1>(at).at[0], s = t.s.load<1>(at).at[0];
-        dgamma += dy * (s - statistics[r].mean) * statistics[r].inverse;
-        dbeta += dy;
-        dbias += t.dx.load<1>(at).at[0];
-      }
-      partial[i] = dgamma;
-      partial[width + i] = dbeta;
-      partial[2 * width + i] = dbias;
-    }
+    sumTile<kCount>(t, tiles, sizes.width, top, rows, statistics, top == start);
     __syncthreads();
   }
 }
@@ -216,16 +280,21 @@ struct LayerNormState : Kernel::State {
 struct LayerNormGradState final : LayerNormState {
   explicit LayerNormGradState(const LayerNormSizes &sizes)
       : LayerNormState("layer_norm_grad", sizes),
-        blocks(std::min<unsigned>(cuda::blocksFor(sizes.rows, kTile),
-                                  kBusyBlocks)),
-        plan("layer_norm_grad", {blocks, 3 * sizes.width}, {0}) {
-    // So few terms are not worth a third launch.
-    plan.parts = 1;
-    plan.termsPerPart = plan.terms;
-    workspace = 3 * sizes.width * blocks * sizeof(float);
+        rows(std::max(2 * int(blockOf(sizes).y), 4)),
+        slots(int(cuda::kThreads) / threadsOfRow(sizes.width, 4)),
+        blocks(std::min<unsigned>(cuda::blocksFor(sizes.rows, rows),
+                                  kBusyBlocks)) {
+    for (std::int64_t sums : {1, 2, 3})
+      plans.push_back(ReducePlan("layer_norm_grad",
+                                 {blocks * slots, sums * sizes.width}, {0})
+                          .withoutParts());
+    workspace = 3 * sizes.width * blocks * slots * sizeof(float);
   }
+
+  int rows, slots;
   unsigned blocks;
-  ReducePlan plan;
+  /// These add up the partials of one, two and three sums.
+  std::vector<ReducePlan> plans;
 };
 
 } // namespace
@@ -240,8 +309,8 @@ void LayerNorm::operator()(Stream &stream, const void *x, const void *branch,
   stream.run("layer_norm", [&] {
     bool fours = areFours(sizes.width, {x, branch, gamma, beta, y, sum});
     cuda::launch(fours ? layerNormKernel<4> : layerNormKernel<1>,
-                 cuda::blocksFor(sizes.rows, kWarps), cuda::kThreads, 0, stream,
-                 sizes,
+                 cuda::blocksFor(sizes.rows, blockOf(sizes).y), blockOf(sizes),
+                 0, stream, sizes,
                  Forward{{x, sizes.input},
                          {branch, sizes.branch},
                          gamma,
@@ -262,21 +331,21 @@ void LayerNormGrad::operator()(Stream &stream, const void *dy, const void *s,
   const auto &grad = as<LayerNormGradState>(state);
   const LayerNormSizes &sizes = grad.sizes;
   stream.run("layer_norm_grad", [&] {
-    bool sumsRows = dgamma || dbeta || dbias;
+    const int sums = dbias ? 3 : dbeta ? 2 : dgamma ? 1 : 0;
     auto *partials = static_cast<float *>(
-        sumsRows ? workspace(stream, grad.workspace) : nullptr);
+        sums > 0 ? workspace(stream, grad.workspace) : nullptr);
     bool fours = areFours(sizes.width, {dy, s, gamma, dsum, dx, dbranch});
     cuda::launch(fours ? layerNormGradKernel<4> : layerNormGradKernel<1>,
-                 grad.blocks, cuda::kThreads, 0, stream, sizes,
+                 grad.blocks, blockOf(sizes), 0, stream, sizes,
                  Backward{{dy, sizes.normalized},
                           {s, sizes.input},
                           gamma,
                           dsum,
                           {dx, sizes.inputGrad},
                           {dbranch, sizes.branch}},
-                 partials);
-    if (sumsRows)
-      reduce(stream, grad.plan,
+                 GradTiles{partials, grad.rows, grad.slots, sums});
+    if (sums > 0)
+      reduce(stream, grad.plans[sums - 1],
              SumPartials{partials,
                          {dgamma, dgammaStore},
                          {dbeta, dbetaStore},

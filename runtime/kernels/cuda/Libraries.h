@@ -42,6 +42,12 @@ inline cudaDataType_t cudaTypeOf(DType type) {
                                : CUDA_R_16F;
 }
 
+/// Loads the parts of cuDNN from the folder of its main library. By itself it
+/// would prefer those of any other version on LD_LIBRARY_PATH, and then fail.
+void loadCudnnParts();
+/// True if the status means that cuDNN lacks a part or does not fit the driver.
+bool blamesInstallation(cudnnStatus_t status);
+
 /// The handle for work on this stream, made at the first call.
 cudnnHandle_t cudnnOf(Stream &stream);
 

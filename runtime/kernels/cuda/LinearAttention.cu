@@ -65,6 +65,54 @@ __global__ void scanLoopKernel(ScanMemory memory, Loop loop) {
        static_cast<int>(blockIdx.y * blockDim.x + threadIdx.x));
 }
 
+/// Serves a loop's one matrix and one vector from shared memory.
+struct StagedMemory : ScanMemory {
+  __device__ float get(const Matrices &x, int, int at) const {
+    return staged[(x.offset == vectorOffset ? kChunk * kChunk : 0) + at];
+  }
+  __device__ float load(const Matrices &x, int m, int at) const {
+    return get(x, m, at);
+  }
+
+  const float *staged;
+  std::int64_t vectorOffset;
+};
+
+/// A loop down the rows would wait for memory in each of them. So a whole block
+/// loads its operands first.
+template <typename Loop>
+__global__ void scanStagedKernel(ScanMemory memory, Loop loop,
+                                 Matrices vector) {
+  __shared__ float staged[kChunk * kChunk + kChunk];
+  const int m = static_cast<int>(blockIdx.x), j = static_cast<int>(threadIdx.x);
+  for (int at = j; at < kChunk * kChunk; at += static_cast<int>(blockDim.x))
+    staged[at] = memory.get(loop.x, m / (loop.y.count / loop.x.count), at);
+  if (j < kChunk)
+    staged[kChunk * kChunk + j] = memory.get(vector, m, j);
+  __syncthreads();
+  if (j < kChunk)
+    loop(StagedMemory{memory, staged, vector.offset}, m, j);
+}
+
+/// So many threads share each column of `ColumnDots`.
+constexpr int kDotParts = 16;
+
+__global__ void __launch_bounds__(kChunk *kDotParts)
+    scanDotsKernel(ScanMemory memory, chunked::ColumnDots step) {
+  __shared__ float parts[kChunk * kDotParts];
+  const int m = static_cast<int>(blockIdx.x), j = static_cast<int>(threadIdx.x);
+  float sum = 0;
+  for (int at = j; at < step.a.size(); at += kChunk * kDotParts)
+    sum += memory.get(step.a, m, at) * memory.get(step.b, m, at);
+  parts[j] = sum;
+  __syncthreads();
+  if (j >= kChunk)
+    return;
+  for (int part = 1; part < kDotParts; ++part)
+    sum += parts[part * kChunk + j];
+  memory.set(step.y, m, j, sum);
+}
+
 constexpr int kSide = 32, kRowsAtOnce = 8;
 
 /// A block moves a square of a matrix that has `rows` and `columns` as the
@@ -170,10 +218,22 @@ private:
              const Loop &loop) const {
     // The padding makes each width a chunk or a multiple of kThreads.
     const chunked::Grid grid = loop.grid();
-    const unsigned threads = std::min<unsigned>(grid.width, cuda::kThreads);
+    [[maybe_unused]] const unsigned threads =
+        std::min<unsigned>(grid.width, cuda::kThreads);
     stream.run(name, [&] {
-      cuda::launch(scanLoopKernel<Loop>, dim3(grid.count, grid.width / threads),
-                   threads, 0, stream, memory, loop);
+      if constexpr (std::is_same_v<Loop, chunked::ColumnDots>)
+        cuda::launch(scanDotsKernel, grid.count, kChunk * kDotParts, 0, stream,
+                     memory, loop);
+      else if constexpr (std::is_same_v<Loop, chunked::Invert>)
+        cuda::launch(scanStagedKernel<Loop>, grid.count, cuda::kThreads, 0,
+                     stream, memory, loop, loop.beta);
+      else if constexpr (std::is_same_v<Loop, chunked::DecayMask>)
+        cuda::launch(scanStagedKernel<Loop>, grid.count, cuda::kThreads, 0,
+                     stream, memory, loop, loop.rate);
+      else
+        cuda::launch(scanLoopKernel<Loop>,
+                     dim3(grid.count, grid.width / threads), threads, 0, stream,
+                     memory, loop);
     });
   }
 

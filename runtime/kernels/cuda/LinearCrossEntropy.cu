@@ -15,11 +15,11 @@
 #include "../LossProducts.h"
 #include "CompensatedSum.h"
 #include "Divisor.h"
+#include "Fill.h"
 #include "Lanes.h"
 #include "LossHeadPlan.h"
 #include "Packs.h"
 #include "Reduction.h"
-#include "Relayout.h"
 
 #include <cfloat>
 #include <cmath>

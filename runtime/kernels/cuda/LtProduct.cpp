@@ -15,6 +15,8 @@
 
 #include "LtProduct.h"
 
+#include "base/Routes.h"
+
 using namespace partita;
 using namespace partita::kernels;
 
@@ -132,18 +134,20 @@ bool LtProduct::choose(cublasLtHandle_t handle, bool isResultShort) {
   if (hasBias)
     set(product.get(), CUBLASLT_MATMUL_DESC_BIAS_POINTER,
         reinterpret_cast<const void *>(std::uintptr_t(kAlignment)));
-  // The fastest by its estimate.
-  cublasLtMatmulHeuristicResult_t found = {};
+  cublasLtMatmulHeuristicResult_t found[kMostEngineChoices] = {};
   int count = 0;
   cublasStatus_t status = cublasLtMatmulAlgoGetHeuristic(
       handle, product.get(), bLayout.get(), aLayout.get(), yLayout.get(),
-      yLayout.get(), made, 1, &found, &count);
+      yLayout.get(), made, kMostEngineChoices, found, &count);
   if (status == CUBLAS_STATUS_NOT_SUPPORTED)
     return false;
   cuda::check(status, "cublasLtMatmulAlgoGetHeuristic");
-  algorithm = found.algo;
-  bytes = found.workspaceSize;
-  return count > 0 && found.state == CUBLAS_STATUS_SUCCESS;
+  for (int i = 0; i < count; ++i)
+    if (found[i].state == CUBLAS_STATUS_SUCCESS) {
+      algorithms.push_back(found[i].algo);
+      bytes = std::max(bytes, found[i].workspaceSize);
+    }
+  return !algorithms.empty();
 }
 
 void LtProduct::run(cublasLtHandle_t handle, cudaStream_t stream, const void *a,
@@ -155,6 +159,6 @@ void LtProduct::run(cublasLtHandle_t handle, cudaStream_t stream, const void *a,
     set(product.get(), CUBLASLT_MATMUL_DESC_BIAS_POINTER, bias);
   PARTITA_CHECK(cublasLtMatmul(handle, product.get(), &alpha, b, bLayout.get(),
                                a, aLayout.get(), &beta, y, yLayout.get(), y,
-                               yLayout.get(), &algorithm, workspace, bytes,
-                               stream));
+                               yLayout.get(), &algorithms[selected], workspace,
+                               bytes, stream));
 }

@@ -6,8 +6,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Descriptors, and an algorithm that is chosen once by cuBLASLt's estimate. No
-// measuring: the choice is the same for every run on one kind of GPU.
+// Descriptors, and the first few algorithms by cuBLASLt's estimate. Their
+// order is the same for every run on one kind of GPU.
 //
 //===----------------------------------------------------------------------===//
 
@@ -17,6 +17,7 @@
 #include "Libraries.h"
 #include "partita/kernels.h"
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 
@@ -47,7 +48,15 @@ public:
                                        Epilogue epilogue, cudaDataType_t type,
                                        cudaDataType_t result);
 
+  /// This suffices for every algorithm, so that `select` moves nothing that
+  /// lies behind the workspace.
   std::size_t workspaceBytes() const { return bytes; }
+
+  /// Takes the algorithm at this place in cuBLASLt's list, or else the last.
+  /// Returns its place.
+  int select(int choice) {
+    return selected = std::min(choice, int(algorithms.size()) - 1);
+  }
 
   /// Queues the product. All pointers are aligned as those of a workspace or to
   /// `kAlignment` bytes; `bias` is for epilogues that add one.
@@ -67,7 +76,8 @@ private:
   bool hasBias;
   LtDescriptor<cublasLtMatmulDescOpaque_t> product;
   LtDescriptor<cublasLtMatrixLayoutOpaque_t> aLayout, bLayout, yLayout;
-  cublasLtMatmulAlgo_t algorithm{};
+  std::vector<cublasLtMatmulAlgo_t> algorithms;
+  int selected = 0;
   std::size_t bytes = 0;
 };
 

@@ -15,7 +15,6 @@
 #include "Fill.h"
 #include "KernelState.h"
 #include "LtProduct.h"
-#include "Relayout.h"
 #include "base/Routes.h"
 #include "partita/half.h"
 
@@ -38,6 +37,7 @@ struct MatmulState final : Kernel::State {
   /// cuBLASLt's bias has the type of the result. One of 16 bits lies in front
   /// of its workspace.
   std::size_t biasBytes = 0;
+  std::shared_ptr<void> watch;
 };
 } // namespace
 
@@ -45,7 +45,6 @@ static std::unique_ptr<Kernel::State>
 prepare(Device &device, const MatmulSizes &given, Epilogue epilogue,
         DType factors = DType::f32, DType result = DType::f32) {
   checkMatmul("matmul", given);
-  libraryCalls().emplace_back(MatmulCall{given, epilogue, factors, result});
   auto state = std::make_unique<MatmulState>();
   state->rest = epilogue;
   state->result = result;
@@ -89,6 +88,14 @@ prepare(Device &device, const MatmulSizes &given, Epilogue epilogue,
     state->biasBytes =
         aligned(static_cast<std::size_t>(sizes.n) * sizeOf(result));
   state->workspace = state->biasBytes + state->product->workspaceBytes();
+
+  MatmulCall call{given, epilogue, factors, result};
+  auto select = [&product = *state->product, call] {
+    return product.select(engineChoiceOf(call));
+  };
+  call.engine = "cuBLASLt's choice " + std::to_string(select() + 1);
+  libraryCalls().emplace_back(call);
+  state->watch = watchChoices(select);
   return reserved(device, std::move(state));
 }
 

@@ -10,7 +10,6 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "../Plans.h"
 #include "Divisor.h"
 #include "Fill.h"
 #include "KernelState.h"
@@ -23,12 +22,6 @@ using namespace partita;
 using namespace partita::kernels;
 
 namespace {
-
-using Word = std::uint32_t;
-
-struct ConcatState final : Kernel::State, ConcatPlan {
-  using ConcatPlan::ConcatPlan;
-};
 
 struct CountState final : Kernel::State {
   explicit CountState(std::int64_t count) : count(count) {}
@@ -47,15 +40,10 @@ __global__ void iotaKernel(std::int64_t count, std::int64_t start, float *y) {
     y[i] = static_cast<float>(start + i);
 }
 
-/// Copies rows of `width` elements into rows of `total`.
-__global__ void concatKernel(const Word *x, Word *y, std::int64_t count,
-                             Divisor width, std::int64_t total) {
-#pragma unroll 1
-  for (std::int64_t i = cuda::firstIndex(); i < count;
-       i += cuda::indexStride()) {
-    std::int64_t row = i / width;
-    y[row * total + (i - row * width)] = x[i];
-  }
+template <int kCount>
+__global__ void convertKernel(std::int64_t packs, Packs x, Packs y) {
+  for (std::int64_t i = cuda::firstIndex(); i < packs; i += cuda::indexStride())
+    y.store(i * kCount, x.load<kCount>(i * kCount));
 }
 
 __global__ void addBiasKernel(const float *bias, bool relu, Packs y,
@@ -111,25 +99,13 @@ __global__ void fillKernel(float value, float *y, std::int64_t count) {
 
 } // namespace
 
-Concat::Concat(Device &, std::int64_t outer, Dims parts)
-    : Kernel(std::make_unique<ConcatState>(outer, parts)) {}
-
-void Concat::operator()(Stream &stream,
-                        std::initializer_list<const void *> inputs,
-                        void *y) const {
-  const auto &concat = as<ConcatState>(state);
-  concat.checkInputs(inputs.size());
-  stream.run("concat", [&] {
-    Word *to = static_cast<Word *>(y);
-    const void *const *input = inputs.begin();
-    for (std::int64_t part : concat.parts) {
-      std::int64_t count = concat.outer * part;
-      cuda::launch(concatKernel, cuda::blocksFor(count), cuda::kThreads, 0,
-                   stream, static_cast<const Word *>(*input++), to, count,
-                   Divisor(part), concat.total);
-      to += part;
-    }
-  });
+void kernels::convert(Stream &stream, std::int64_t count, DType xType,
+                      const void *x, DType yType, void *y) {
+  const bool inFours = areFours(count, {x, y});
+  const std::int64_t packs = inFours ? count / 4 : count;
+  cuda::launch(inFours ? convertKernel<4> : convertKernel<1>,
+               cuda::blocksFor(packs), cuda::kThreads, 0, stream, packs,
+               Packs(x, xType), Packs(y, yType));
 }
 
 void kernels::fill(Stream &stream, float value, float *y, std::int64_t count) {

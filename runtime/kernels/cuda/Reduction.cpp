@@ -21,7 +21,7 @@ using namespace partita::kernels;
 static constexpr std::int64_t kFewTerms = 16;
 
 /// A block should have at least this many terms to be worth a part.
-static constexpr std::int64_t kTermsOfPart = 4096;
+static constexpr std::int64_t kTermsOfPart = 16384;
 
 ReducePlan::ReducePlan(const char *kernel, const Dims &shape,
                        const Dims &axes) {
@@ -64,7 +64,7 @@ ReducePlan::ReducePlan(const char *kernel, const Dims &shape,
 
 unsigned ReducePlan::columnsOf(int count) const {
   unsigned columns = 1;
-  while (columns < kColumns && std::int64_t(columns) * count < outputs)
+  while (int(columns) < mostColumns && std::int64_t(columns) * count < outputs)
     columns *= 2;
   return columns;
 }
@@ -73,9 +73,20 @@ ReducePlan ReducePlan::ofParts() const {
   ReducePlan plan = *this;
   plan.kept = {1, {outputs}, {1}};
   plan.reduced = {1, {parts}, {outputs}};
-  plan.terms = plan.termsPerPart = parts;
-  plan.parts = 1;
+  plan.terms = parts;
   plan.isInFours = false;
   plan.walk = Walk::byColumn;
+  return plan.withoutParts();
+}
+
+ReducePlan ReducePlan::withoutParts() const {
+  constexpr std::int64_t kTermsOfThread = 4;
+  ReducePlan plan = *this;
+  plan.parts = 1;
+  plan.termsPerPart = terms;
+  for (int &columns = plan.mostColumns;
+       columns > 1 && terms * columns > kTermsOfThread * kReduceThreads &&
+       2 * outputs / columns <= kBusyBlocks;)
+    columns /= 2;
   return plan;
 }

@@ -63,6 +63,7 @@ struct ReducePlan {
   AxisMap kept, reduced;
   std::int64_t outputs = 1, terms = 1;
   Walk walk = Walk::byThread;
+  int mostColumns = kColumns;
   /// The terms of an output are cut into this many parts.
   std::int64_t parts = 1, termsPerPart = 1;
   /// Whether what is contiguous comes in whole packs of four.
@@ -74,6 +75,9 @@ struct ReducePlan {
   /// The reduction of what the parts give, [parts, outputs].
   ReducePlan ofParts() const;
 
+  /// Returns the same reduction by column in a single launch. Its blocks are
+  /// narrower instead, so that a thread has few terms to wait for.
+  ReducePlan withoutParts() const;
   /// The threads of a block that lie side by side, with `count` outputs each.
   unsigned columnsOf(int count) const;
 

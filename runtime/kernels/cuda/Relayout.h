@@ -15,8 +15,7 @@
 #ifndef PARTITA_KERNELS_CUDA_RELAYOUT_H
 #define PARTITA_KERNELS_CUDA_RELAYOUT_H
 
-#include "partita/device.h"
-#include "partita/kernels.h"
+#include "BoxCopy.h"
 
 namespace partita::kernels {
 
@@ -38,6 +37,7 @@ struct Relayout {
   }
   /// Returns the way back.
   Relayout inverse() const;
+  BoxesToWrite boxes() const;
   std::int64_t toCount() const { return images * channels * toCells; }
 
   std::int64_t images = 0, channels = 0;
@@ -49,14 +49,6 @@ struct Relayout {
   std::int64_t fromPitch = 1, toPitch = 1;
   bool isPadded = false, fromLast = false, toLast = false;
 };
-
-/// Queues y = relayout(x). The types, here and below, are f32, bf16 or f16.
-void relayout(Stream &stream, const Relayout &change, DType xType,
-              const void *x, DType yType, void *y,
-              Store store = Store::overwrite);
-/// Queues y[0..count) = x.
-void convert(Stream &stream, std::int64_t count, DType xType, const void *x,
-             DType yType, void *y);
 
 } // namespace partita::kernels
 

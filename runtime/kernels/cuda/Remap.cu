@@ -5,7 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A thread computes neighbouring elements of one row of the result. The table
+// A thread computes one row of the result in several planes, or in several
+// places of one plane, which share its entries of the table. The table
 // has the transposed matrix too, so that gradients need no atomic sums.
 //
 //===----------------------------------------------------------------------===//
@@ -25,32 +26,73 @@ struct RemapState final : Kernel::State {
   DType type = DType::f32;
 };
 
-/// `packs` counts those of one row, and `count` those of the result.
-template <int kCount>
-__global__ void remapKernel(RemapRows map, DType type, Divisor rows,
-                            Divisor packs, std::int64_t count, void *y) {
-  for (std::int64_t i = cuda::firstIndex(); i < count;
-       i += cuda::indexStride()) {
-    std::int64_t line = i / packs, pack = i - line * packs;
-    std::int64_t plane = line / rows, row = line - plane * rows;
-    Pack<kCount> sum = {};
-    for (std::int32_t e = map.offsets[row]; e < map.offsets[row + 1]; ++e) {
-      std::int64_t index = map.table[e];
-      RemapSource source = map.sourceOf(index);
-      Pack<kCount> term =
-          Packs(source.data, type)
-              .load<kCount>(
-                  ((plane * source.held + index - source.start) * packs +
-                   pack) *
-                      kCount,
-                  /*otherwise=*/NAN);
-      float weight = map.weightOf(e);
-#pragma unroll
-      for (int k = 0; k < kCount; ++k)
-        sum.at[k] += weight * term.at[k];
-    }
-    Packs(y, type).store(i * kCount, sum);
+template <int kCount> constexpr int kPacksOfRemap = kCount == 1 ? 16 : 4;
+
+/// Threads are numbered as [planes, rows, columns], where either the planes or
+/// the columns are a fraction of the result's.
+struct RemapGrid {
+  RemapGrid(const RemapSizes &sizes, std::int64_t packs, int ofThread)
+      : rows(sizes.rows), columns(packs), packs(packs) {
+    const bool alongPlanes = sizes.outer >= packs;
+    extent = alongPlanes ? sizes.outer : packs;
+    const std::int64_t apart = (extent + ofThread - 1) / ofThread;
+    (alongPlanes ? planesApart : packsApart) = apart;
+    if (!alongPlanes)
+      columns = apart;
+    threads = (alongPlanes ? apart : sizes.outer) * rows * columns;
   }
+
+  Divisor rows, columns;
+  /// These count the packs of a row, and the planes or packs that are divided.
+  std::int64_t packs, extent;
+  /// One of the two is the distance between the packs of a thread.
+  std::int64_t planesApart = 0, packsApart = 0;
+  std::int64_t threads;
+};
+
+template <typename T, int kCount>
+__global__ void remapKernel(RemapRows map, RemapGrid grid, Divisor apart,
+                            Pack<kCount, T> *y) {
+  constexpr int kPacks = kPacksOfRemap<kCount>;
+  const std::int64_t i = cuda::firstIndex();
+  if (i >= grid.threads)
+    return;
+  const std::int64_t line = i / grid.columns, column = i - line * grid.columns;
+  const std::int64_t plane = line / grid.rows, row = line - plane * grid.rows;
+  const int last =
+      int((grid.extent - 1 - (grid.planesApart ? plane : column)) / apart);
+  // Calls `visit` on the thread's packs of one of a tensor's `rows`.
+  auto forEachPack = [&](auto *at, std::int64_t rows, std::int64_t row,
+                         const auto &visit) {
+    at += (plane * rows + row) * grid.packs + column;
+    const std::int64_t stride =
+        grid.planesApart * rows * grid.packs + grid.packsApart;
+#pragma unroll
+    for (int k = 0; k < kPacks; ++k, at += stride)
+      if (k <= last)
+        visit(k, *at);
+  };
+
+  Pack<kCount> sums[kPacks] = {};
+  Pack<kCount, T> terms[kPacks] = {};
+#pragma unroll 1
+  for (std::int32_t e = map.offsets[row], end = map.offsets[row + 1]; e < end;
+       ++e) {
+    const std::int64_t index = map.table[e];
+    const RemapSource source = map.sourceOf(index);
+    const float weight = source.data ? map.weightOf(e) : NAN;
+    if (source.data)
+      forEachPack(static_cast<const Pack<kCount, T> *>(source.data),
+                  source.held, index - source.start,
+                  [&](int k, const auto &pack) { terms[k] = pack; });
+#pragma unroll
+    for (int k = 0; k < kPacks; ++k)
+#pragma unroll
+      for (int j = 0; j < kCount; ++j)
+        sums[k].at[j] += weight * float(terms[k].at[j]);
+  }
+  forEachPack(y, grid.rows, row,
+              [&](int k, auto &pack) { pack = packAs<T>(sums[k]); });
 }
 
 std::unique_ptr<Kernel::State> prepareRemap(const RemapSizes &sizes,
@@ -76,12 +118,14 @@ void Remap::operator()(Stream &stream,
   RemapRows map(sizes, sources, table, weights);
   stream.run("remap", [&] {
     bool inFours = areFours(sizes.inner, sources) && areFours(sizes.inner, {y});
-    std::int64_t packs = inFours ? sizes.inner / 4 : sizes.inner;
-    std::int64_t count = sizes.outer * sizes.rows * packs;
-    auto kernel = remapKernel<1>;
-    if (inFours)
-      kernel = remapKernel<4>;
-    cuda::launch(kernel, cuda::blocksFor(count), cuda::kThreads, 0, stream, map,
-                 remap.type, Divisor(sizes.rows), Divisor(packs), count, y);
+    withPacksOf(remap.type, inFours, [&](auto element, auto count) {
+      using T = decltype(element);
+      constexpr int kCount = decltype(count)::value;
+      const RemapGrid grid(sizes, sizes.inner / kCount, kPacksOfRemap<kCount>);
+      cuda::launch(remapKernel<T, kCount>, blocksOfThreads(grid.threads),
+                   cuda::kThreads, 0, stream, map, grid,
+                   Divisor(grid.planesApart + grid.packsApart),
+                   static_cast<Pack<kCount, T> *>(y));
+    });
   });
 }

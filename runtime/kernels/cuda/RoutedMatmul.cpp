@@ -84,8 +84,8 @@ RoutedState::RoutedState(Device &device, const RoutedSizes &sizes, bool isGrad,
       routedProblemOf(sizes, isGrad).scalesVectors())
     return;
   chooseLibrary(device, windowBytes);
-  libraryCalls().emplace_back(RoutedCall{sizes, isGrad, tiles->usesCudnn});
-  watch = watchAvoidedRoutes([this, &device, windowBytes] {
+  libraryCalls().emplace_back(RoutedCall{sizes, isGrad});
+  watch = watchChoices([this, &device, windowBytes] {
     if (!isAvoided(route()))
       return;
     chooseLibrary(device, windowBytes);

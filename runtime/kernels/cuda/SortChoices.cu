@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "KernelState.h"
+#include "Lanes.h"
 #include "SortChoices.h"
 #include "partita/experts.h"
 
@@ -28,7 +29,9 @@ struct ChoiceCounts : ChoiceSort {
   }
   __device__ int countOf(int key, int begin, int end) const {
     int count = 0;
-    for (int row = begin; row < end && row < rows; ++row)
+    // With a known count, the loads of several rows overlap.
+    end = end < rows ? end : rows;
+    for (int row = begin; row < end; ++row)
       count += keyOf(row) == key ? 1 : 0;
     return count;
   }
@@ -42,18 +45,29 @@ __global__ void countChoicesKernel(ChoiceCounts c) {
   }
 }
 
+/// A warp takes a key, and each of its threads a run of the segments.
 __global__ void scanChoicesKernel(ChoiceCounts c) {
-  for (auto key = int(cuda::firstIndex()); key < c.keys;
-       key += int(cuda::indexStride())) {
-    int before = 0;
-    for (int segment = 0; segment < c.segments; ++segment) {
-      int &entry = c.counts[segment * c.keys + key];
-      int own = entry;
-      entry = before;
-      before += own;
-    }
-    c.counts[c.segments * c.keys + key] = before;
+  const int key = int(firstPosition<kWarp>()), lane = laneIndex<kWarp>();
+  if (key >= c.keys)
+    return;
+  const int run = (c.segments + kWarp - 1) / kWarp, begin = lane * run;
+  const int end = begin + run < c.segments ? begin + run : c.segments;
+  int own = 0;
+  for (int segment = begin; segment < end; ++segment)
+    own += c.counts[segment * c.keys + key];
+  int through = own;
+  for (int distance = 1; distance < kWarp; distance *= 2) {
+    const int earlier = __shfl_up_sync(0xFFFFFFFFu, through, distance, kWarp);
+    through += lane >= distance ? earlier : 0;
   }
+  for (int segment = begin, before = through - own; segment < end; ++segment) {
+    int &entry = c.counts[segment * c.keys + key];
+    const int count = entry;
+    entry = before;
+    before += count;
+  }
+  if (lane == kWarp - 1)
+    c.counts[c.segments * c.keys + key] = through;
 }
 
 __global__ void placeChoicesKernel(ChoiceCounts c, std::int64_t *order) {
@@ -104,7 +118,7 @@ void ChoiceSort::operator()(Stream &stream, const std::int64_t *chosen,
                  counts, more...);
   };
   launch(countChoicesKernel, segments * keys);
-  launch(scanChoicesKernel, keys);
+  launch(scanChoicesKernel, keys * kWarp);
   launch(placeChoicesKernel, rows, order);
 }
 

@@ -49,22 +49,26 @@ static int cellsOf(const char *kernel, const Dims &shape) {
 
 Window::Window(const char *kernel, const PoolSizes &sizes) {
   checkPool(kernel, sizes);
-  planes = sizes.batch * sizes.channels;
-  step = sizes.channelsLast ? sizes.channels : 1;
-  WindowAxis *axes[] = {&depth, &height, &width};
+  const bool isLast = sizes.channelsLast && sizes.channels > 1;
+  step = isLast ? sizes.channels : 1;
+  planes = isLast ? sizes.channels : sizes.batch * sizes.channels;
+  groups = (planes + kPlanesOfThread - 1) / kPlanesOfThread;
+  outer = isLast ? sizes.batch : groups;
+  inner = isLast ? groups : 1;
   std::size_t rank = sizes.in.size();
   for (std::size_t i = 0; i < rank; ++i) {
     if (!fits(sizes, i))
       refuse(kernel, "the window over " + toString(sizes.in) +
                          " reaches further than 2^29 cells");
-    WindowAxis &axis = *axes[3 - rank + i];
+    WindowAxis &axis = i == 0 ? depth : i + 1 == rank ? width : height;
     axis.in = static_cast<int>(sizes.in[i]);
     axis.out = static_cast<int>(sizes.out[i]);
     axis.kernel = static_cast<int>(sizes.kernel[i]);
     axis.stride = static_cast<int>(sizes.strides[i]);
     axis.dilation = static_cast<int>(sizes.dilations[i]);
     axis.padLow = static_cast<int>(sizes.padLow[i]);
-    axis.padHigh = static_cast<int>(sizes.padHigh[i]);
+    axis.padded = static_cast<int>(sizes.in[i] + sizes.padHigh[i]);
+    axis.visible = std::clamp<int>(axis.padded, 0, axis.in);
   }
   inCells = cellsOf(kernel, sizes.in);
   outCells = cellsOf(kernel, sizes.out);

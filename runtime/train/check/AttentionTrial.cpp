@@ -76,8 +76,7 @@ Operand makeMask(Trial &trial, const AttentionSizes &s) {
       values.push_back(!isShown ? -INFINITY : isPadding ? 0 : float(terms[i]));
     }
   }
-  return values.empty() ? trial.draw(1, DType::f32)
-                        : Operand(trial.device, values, DType::f32);
+  return values.empty() ? trial.draw(1, DType::f32) : trial.floats(values);
 }
 
 /// The sizes of a tensor of attention: samples, heads, rows and features.
@@ -352,9 +351,8 @@ static void checkDropout(Trial &trial, AttentionCase &c, double tolerance) {
   };
   const std::vector<float> expected =
       byFeature(c.y, c.strides.y, c.dy, c.gradients.y, c.extents[3]);
-  Operand found(trial.device,
-                byFeature(c.v, c.strides.v, c.dv, c.gradients.v, c.extents[2]),
-                DType::f32);
+  Operand found = trial.floats(
+      byFeature(c.v, c.strides.v, c.dv, c.gradients.v, c.extents[2]));
   trial.expect(found, tolerance, [&](std::int64_t at) { return expected[at]; });
 }
 

@@ -7,5 +7,6 @@
 
 # Links no kernels: it gets those of the target that is linked after it.
 partita_add_runtime_library(PartitaKernelChecks
-  AttentionTrial.cpp KernelChecks.cpp ProductTrials.cpp Trial.cpp
+  AttentionTrial.cpp BorrowedArena.cpp ConvTrial.cpp KernelChecks.cpp
+  ProductTrials.cpp Trial.cpp
   LINK PartitaKernelSizes PartitaRuntimeIO)

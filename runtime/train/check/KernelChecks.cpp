@@ -9,7 +9,7 @@
 #include "partita/backend.h"
 #include "train/check/Trial.h"
 
-#include <optional>
+#include <algorithm>
 #include <set>
 
 using namespace partita;
@@ -32,50 +32,93 @@ static std::vector<LibraryCall> distinctCalls() {
   return calls;
 }
 
-static void runTrial(Stream &stream, const LibraryCall &call) {
-  // The trial's own kernels are none of the program's.
-  const check::Restored<std::vector<LibraryCall>> calls(libraryCalls());
-  takenRoutes().reset();
-  check::Trial trial(stream, describe(call));
-  std::visit([&](const auto &each) { check::run(trial, each); }, call);
+/// Returns null for the calls that fall back by routes.
+static const std::string *engineOf(const LibraryCall &call) {
+  if (const auto *matmul = std::get_if<MatmulCall>(&call))
+    return &matmul->engine;
+  const auto *conv = std::get_if<ConvCall>(&call);
+  return conv ? &conv->engine : nullptr;
 }
 
-std::string partita::checkKernels(Stream &stream) {
+static EngineTrial runTrial(Stream &stream, check::BorrowedArena &arena,
+                            const LibraryCall &call, bool isTimed = false) {
+  // The trial's own kernels are none of the program's.
+  const check::Restored<std::vector<LibraryCall>> calls(libraryCalls());
+  libraryCalls().clear();
+  takenRoutes().reset();
+  EngineTrial result{describe(call), ""};
+  check::Trial trial(stream, arena, result.call);
+  trial.isTimed = isTimed;
+  try {
+    std::visit([&](const auto &each) { check::run(trial, each); }, call);
+  } catch (const JobEnded &) {
+    throw;
+  } catch (const Error &error) {
+    result.fault = error.what();
+  }
+  // The next trial replaces the operands and perhaps the workspace.
+  stream.sync();
+  arena.release();
+  if (engineOf(call) && !libraryCalls().empty())
+    result.engine = *engineOf(libraryCalls().front());
+  result.seconds = trial.seconds;
+  return result;
+}
+
+[[noreturn]] static void giveUp(const std::string &fault) {
+  throw Error(fault + "; try another device, or other versions of " +
+              kernelLibraries());
+}
+
+std::string partita::checkKernels(Stream &stream, DeviceRange arena) {
+  check::BorrowedArena borrowed(stream.device, arena);
   int counts[std::variant_size_v<LibraryCall>] = {};
   for (const LibraryCall &call : distinctCalls()) {
-    runTrial(stream, call);
+    if (std::string fault = runTrial(stream, borrowed, call).fault;
+        !fault.empty())
+      giveUp(fault);
     ++counts[call.index()];
   }
+  borrowed.restore();
   return std::to_string(counts[0] + counts[3]) + " matmuls, " +
          std::to_string(counts[1]) + " convolutions and " +
          std::to_string(counts[2]) + " attentions are right";
 }
 
-/// Returns the route of the latest trial, if another can take its place in the
-/// kernels that exist already.
-static std::optional<Route> replaceableRoute(const LibraryCall &call) {
-  if (std::holds_alternative<AttentionCall>(call) ||
-      std::holds_alternative<RoutedCall>(call))
-    for (const RouteInfo &each : kRoutes)
-      if (each.canBeAvoided && takenRoutes()[std::size_t(each.route)])
-        return each.route;
-  return std::nullopt;
+std::map<Route, std::string> partita::findFaultyRoutes(Stream &stream,
+                                                       DeviceRange arena) {
+  check::BorrowedArena borrowed(stream.device, arena);
+  std::map<Route, std::string> faults;
+  for (const LibraryCall &call : distinctCalls()) {
+    const std::string fault =
+        engineOf(call) ? "" : runTrial(stream, borrowed, call).fault;
+    if (fault.empty())
+      continue;
+    const RouteInfo *taken = std::find_if(
+        std::begin(kRoutes), std::end(kRoutes), [](const RouteInfo &each) {
+          return each.canBeAvoided && takenRoutes()[std::size_t(each.route)];
+        });
+    if (taken == std::end(kRoutes))
+      giveUp(fault);
+    faults.try_emplace(taken->route, fault);
+  }
+  borrowed.restore();
+  return faults;
 }
 
-std::map<Route, std::string> partita::findFaultyRoutes(Stream &stream) {
-  std::map<Route, std::string> faults;
-  for (const LibraryCall &call : distinctCalls())
-    try {
-      runTrial(stream, call);
-    } catch (const JobEnded &) {
-      throw;
-    } catch (const Error &error) {
-      const std::optional<Route> route = replaceableRoute(call);
-      if (!route)
-        throw;
-      // The next trial may replace the workspace of what this one has queued.
-      stream.sync();
-      faults.try_emplace(*route, error.what());
+std::vector<EngineTrial> partita::tryEngines(Stream &stream, DeviceRange arena,
+                                             const EngineToTry &choiceOf,
+                                             bool isTimed) {
+  const check::Restored<std::map<std::string, int>> choices(engineChoices());
+  check::BorrowedArena borrowed(stream.device, arena);
+  std::vector<EngineTrial> trials;
+  for (const LibraryCall &call : distinctCalls()) {
+    const std::string name = describe(call);
+    if (std::optional<int> choice = choiceOf(name); choice && engineOf(call)) {
+      engineChoices()[name] = *choice;
+      trials.push_back(runTrial(stream, borrowed, call, isTimed));
     }
-  return faults;
+  }
+  borrowed.restore();
+  return trials;
 }

@@ -12,17 +12,34 @@
 #include "partita/device.h"
 
 #include <map>
+#include <optional>
 
 namespace partita {
 
 /// Runs each distinct matmul, convolution and attention that this thread has
-/// made, at a small size, and says how many. Throws `Error` for the first that
-/// differs from its definition.
-std::string checkKernels(Stream &stream);
+/// made, and says how many. Only attention is shrunk for that. Operands borrow
+/// the idle `arena`. Throws `Error` for the first that differs from its
+/// definition.
+std::string checkKernels(Stream &stream, DeviceRange arena = {});
 
-/// Does the same, but returns what is wrong with the routes of attention and
-/// experts that can be avoided, and with those that fail.
-std::map<Route, std::string> findFaultyRoutes(Stream &stream);
+/// Does the same for attention and experts, but returns what is wrong with the
+/// routes that can be avoided.
+std::map<Route, std::string> findFaultyRoutes(Stream &stream,
+                                              DeviceRange arena);
+
+/// What a matmul or convolution has done with one of its engines.
+struct EngineTrial {
+  std::string call, engine;
+  /// This is empty if the result was right.
+  std::string fault = {};
+  double seconds = 0;
+};
+
+/// Gives the entry of `engineChoices` to try for a call, or none.
+using EngineToTry = std::function<std::optional<int>(const std::string &call)>;
+
+std::vector<EngineTrial> tryEngines(Stream &stream, DeviceRange arena,
+                                    const EngineToTry &choiceOf, bool isTimed);
 
 } // namespace partita
 

@@ -9,6 +9,7 @@
 #define PARTITA_RUNTIME_TRAIN_CHECK_TRIAL_H
 
 #include "kernels/LibraryCalls.h"
+#include "train/check/BorrowedArena.h"
 
 #include <functional>
 #include <random>
@@ -28,45 +29,75 @@ private:
   T value;
 };
 
-/// Elements on the device and, as floats, on the host.
+/// Elements on the device and, as floats, on the host. The host keeps only one
+/// period of a large operand.
 class Operand {
 public:
-  /// Of -1, 0 and 1, which every type holds exactly, unless the type is f32.
-  Operand(Device &device, std::vector<float> values, DType type);
-
   template <typename T = void> T *data() {
-    return reinterpret_cast<T *>(memory.data());
+    return reinterpret_cast<T *>(start);
   }
-  double operator[](std::int64_t i) const { return values[i]; }
-  std::int64_t size() const { return std::int64_t(values.size()); }
+  double operator[](std::int64_t i) const {
+    return values[std::size_t(i) < values.size() ? i : i % values.size()];
+  }
+  std::int64_t size() const { return count; }
   /// Updates the floats with what a kernel has written.
-  void fetch(Device &device);
+  void fetch(Device &device) { values = read(device, 0, count); }
 
 private:
+  friend class Trial;
+  std::vector<float> read(Device &device, std::int64_t first,
+                          std::int64_t elements) const;
+
   std::vector<float> values;
-  DType type;
-  Memory memory;
+  std::int64_t count = 0;
+  DType type = DType::f32;
+  std::byte *start = nullptr;
 };
 
 class Trial {
 public:
-  Trial(Stream &stream, std::string what)
-      : stream(stream), device(stream.device), what(std::move(what)) {}
+  using Definition = std::function<double(std::int64_t)>;
 
-  Operand draw(std::int64_t count, DType type);
+  Trial(Stream &stream, BorrowedArena &arena, std::string what)
+      : stream(stream), device(stream.device), arena(arena),
+        what(std::move(what)) {}
 
-  /// Waits for the kernel and compares up to 512 elements of its result.
-  /// `tolerance` is a share of the largest of them.
-  void expect(Operand &result, double tolerance,
-              const std::function<double(std::int64_t)> &definition);
+  Operand floats(std::vector<float> values);
+  /// Returns -1, 0 and 1, which every type holds exactly. Only the elements at
+  /// multiples of `spacing` are drawn, and the others are 0.
+  Operand draw(std::int64_t count, DType type, std::int64_t spacing = 1);
+
+  /// Waits for the kernel and compares up to 512 elements of its result, or
+  /// fewer if each has very many `terms`. `tolerance` is a share of the largest
+  /// of them.
+  void expect(Operand &result, double tolerance, const Definition &definition,
+              std::int64_t terms = 1);
+  /// Sets `seconds` to the time of one `launch`, if `isTimed`.
+  void time(const std::function<void()> &launch);
 
   Stream &stream;
   Device &device;
+  BorrowedArena &arena;
+  bool isTimed = false;
+  double seconds = 0;
 
 private:
+  Operand repeat(std::vector<float> period, std::int64_t count, DType type);
+
   std::string what;
-  std::minstd_rand random;
+  std::mt19937_64 random;
+  /// Each operand has another prime for its period, so that a wrong index
+  /// hardly ever finds the right numbers.
+  std::int64_t lastPeriod = 1 << 16;
 };
+
+std::int64_t primeAbove(std::int64_t number);
+
+/// Sums of -1, 0 and 1 are exact, but for Winograd's transforms and a result
+/// that is rounded.
+inline double toleranceOf(DType factors, bool tf32) {
+  return factors == DType::f32 && !tf32 ? 1e-4 : 1e-2;
+}
 
 /// At most `most`, a multiple of 64, and as well aligned as `size`: libraries
 /// choose their code by that.

@@ -29,6 +29,13 @@ static std::string cudaLibraries() {
          ", " + kernelLibraries() + ", " + ncclLibrary();
 }
 
+static std::string platformOf(Device &device) {
+  const auto &gpu = static_cast<CudaDevice &>(device);
+  return "sm_" + std::to_string(gpu.architecture()) + " with " +
+         std::to_string(gpu.multiprocessors()) + " multiprocessors, " +
+         kernelLibraries();
+}
+
 int partita::runProgram(int argc, char **argv, const Program &program) {
   Backend backend{
       "cuda",  makeCudaDevice,     makeNcclCommunicator,   makeThreadWorlds,
@@ -37,6 +44,7 @@ int partita::runProgram(int argc, char **argv, const Program &program) {
 #ifdef PARTITA_HAVE_MPI
   backend.processes = &mpiLauncher();
 #endif
-  return runProgramOn(argc, argv, program, backend,
-                      {cudaLibraries, checkKernels, findFaultyRoutes});
+  return runProgramOn(
+      argc, argv, program, backend,
+      {cudaLibraries, checkKernels, findFaultyRoutes, tryEngines, platformOf});
 }

@@ -140,7 +140,10 @@ cudnnStatus_t cudnnBackendFinalize(cudnnBackendDescriptor_t descriptor) {
   const char *call = "cudnnBackendFinalize";
   if (fails(call))
     return CUDNN_STATUS_EXECUTION_FAILED;
-  BackendDescriptor::all().at(call, descriptor).isFinal = true;
+  BackendDescriptor &own = BackendDescriptor::all().at(call, descriptor);
+  if (own.type == CUDNN_BACKEND_EXECUTION_PLAN_DESCRIPTOR && fails("engines"))
+    return CUDNN_STATUS_NOT_SUPPORTED_SUBLIBRARY_UNAVAILABLE;
+  own.isFinal = true;
   return CUDNN_STATUS_SUCCESS;
 }
 
@@ -166,6 +169,9 @@ cudnnStatus_t cudnnBackendGetAttribute(cudnnBackendDescriptor_t descriptor,
     break;
   case CUDNN_ATTR_ENGINECFG_ENGINE:
     copyTo(0);
+    break;
+  case CUDNN_ATTR_ENGINE_GLOBAL_INDEX:
+    *static_cast<std::int64_t *>(values) = engineOf(own).index;
     break;
   case CUDNN_ATTR_ENGINE_NUMERICAL_NOTE: {
     const auto notes = engineOf(own).notes;

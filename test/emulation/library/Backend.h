@@ -65,7 +65,7 @@ struct BackendDescriptor {
 
 struct BackendEngine {
   std::vector<cudnnBackendNumericalNote_t> notes;
-  std::int64_t workspace = 0;
+  std::int64_t workspace = 0, index = 1;
 };
 
 /// A tensor of an operation with its address, which has been checked.

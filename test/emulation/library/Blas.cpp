@@ -289,6 +289,7 @@ struct Reason {
   std::uint64_t workspace;
   /// Of a, b, c, d and the bias.
   std::array<std::uint32_t, 5> alignments;
+  int engine;
 };
 static_assert(sizeof(Reason) <= sizeof(cublasLtMatmulAlgo_t));
 
@@ -410,12 +411,15 @@ cublasStatus_t cublasLtMatmulAlgoGetHeuristic(
   Reason reason{numberOf(request),
                 needed <= wish.workspace ? needed : 0,
                 {wish.alignments[0], wish.alignments[1], wish.alignments[2],
-                 wish.alignments[3], alignmentOf(request.product.bias)}};
-  found[0] = {};
-  std::memcpy(&found[0].algo, &reason, sizeof(reason));
-  found[0].workspaceSize = reason.workspace;
-  found[0].state = CUBLAS_STATUS_SUCCESS;
-  *count = 1;
+                 wish.alignments[3], alignmentOf(request.product.bias)},
+                0};
+  for (; *count < std::min(capacity, 2); ++*count) {
+    cublasLtMatmulHeuristicResult_t &result = found[*count] = {};
+    reason.engine = 30 + *count;
+    std::memcpy(&result.algo, &reason, sizeof(reason));
+    result.workspaceSize = reason.workspace;
+    result.state = CUBLAS_STATUS_SUCCESS;
+  }
   return CUBLAS_STATUS_SUCCESS;
 }
 
@@ -540,9 +544,12 @@ cublasLtMatmul(cublasLtHandle_t handle, cublasLtMatmulDesc_t product,
     checkTensor(call, "the bias", request.product.bias, request.d.rows,
                 request.d.type, alignBias, device);
   checkWorkspace(call, workspace, workspaceBytes, reason.workspace, device);
-  float alphaNow = *static_cast<const float *>(alpha);
+  float alphaNow =
+      *static_cast<const float *>(alpha) *
+      errorOfEngine(reason.engine, request.a.reach(request.a.batch));
   float betaNow = *static_cast<const float *>(beta);
   queue->push(call, [=] {
+    delayEngine(reason.engine);
     if (workspaceBytes > 0) {
       // Whatever else lies in the workspace is lost.
       seeWrite(workspace, workspaceBytes);

@@ -16,6 +16,7 @@
 
 #include "Backend.h"
 #include "Loops.h"
+#include "Mishaps.h"
 
 #include <algorithm>
 
@@ -158,11 +159,13 @@ emulation::convolutionEngines(const BackendDescriptor &conv) {
       {{CUDNN_NUMERICAL_NOTE_WINOGRAD}},
       {{CUDNN_NUMERICAL_NOTE_NONDETERMINISTIC}}};
   if (loops.groups == 1)
-    engines.push_back({{CUDNN_NUMERICAL_NOTE_TENSOR_CORE}, bytes});
+    for (int index : {10, 11})
+      engines.push_back({{CUDNN_NUMERICAL_NOTE_TENSOR_CORE}, bytes, index});
   if (conv.type == CUDNN_BACKEND_OPERATION_CONVOLUTION_FORWARD_DESCRIPTOR ||
       pads.list(CUDNN_ATTR_CONVOLUTION_PRE_PADDINGS) ==
           pads.list(CUDNN_ATTR_CONVOLUTION_POST_PADDINGS))
-    engines.push_back({{}, bytes});
+    for (int index : {20, 21, 0})
+      engines.push_back({{}, bytes, index});
   return engines;
 }
 
@@ -184,9 +187,13 @@ BackendWork emulation::convolutionWork(const BackendDescriptor &conv,
   const bool isFloat = result.type == Element::f32;
   const bool tf32 = isFloat && !engine.notes.empty();
   const bool inPlace = isFloat && !tf32 && areDense(false);
-  const float alpha = conv.list<float>(kind.alpha)[0],
+  const float alpha = conv.list<float>(kind.alpha)[0] *
+                      errorOfEngine(engine.index,
+                                    std::max({first.count(), second.count(),
+                                              result.count()})),
               beta = conv.list<float>(kind.beta)[0];
   return {kind.name, [=] {
+            delayEngine(engine.index);
             seeRead(first.data, first.bytes);
             seeRead(second.data, second.bytes);
             if (beta != 0.0f)

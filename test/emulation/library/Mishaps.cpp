@@ -11,6 +11,7 @@
 
 #include <atomic>
 #include <cstdio>
+#include <thread>
 
 using namespace emulation;
 
@@ -42,6 +43,19 @@ bool emulation::fails(const char *call) {
   if (!isTold.exchange(true, kRelaxed))
     std::fprintf(stderr, "emulation: a call fails now\n");
   return true;
+}
+
+float emulation::errorOfEngine(std::int64_t engine, std::int64_t elements) {
+  constexpr std::int64_t kLarge = 1 << 13;
+  return engine == settings().wrongEngine && currentDevice() == 1 &&
+                 elements >= kLarge
+             ? 0.9f
+             : 1.0f;
+}
+
+void emulation::delayEngine(std::int64_t engine) {
+  if (engine == settings().slowEngine)
+    std::this_thread::sleep_for(std::chrono::milliseconds(400));
 }
 
 void emulation::noteCapture() {

@@ -18,6 +18,13 @@ namespace emulation {
 /// stderr.
 bool fails(const char *call);
 
+/// Returns the factor by which an engine's result is wrong, for an operand of
+/// so many elements. Convolutions have the engines 10 and 11 on tensor cores,
+/// and 20, 21 and 0 without; matmuls have 30 and 31.
+float errorOfEngine(std::int64_t engine, std::int64_t elements);
+/// Sleeps if this is the slow engine of the settings.
+void delayEngine(std::int64_t engine);
+
 void noteCapture();
 void noteGraphLaunch();
 

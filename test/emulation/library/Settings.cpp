@@ -90,6 +90,10 @@ static Settings read() {
     read.failingCall = call;
   if (const char *work = std::getenv("PARTITA_EMULATION_DROP"))
     read.droppedWork = work;
+  read.wrongEngine = std::int64_t(
+      numberOf("PARTITA_EMULATION_WRONG", read.wrongEngine, 0, 99));
+  read.slowEngine =
+      std::int64_t(numberOf("PARTITA_EMULATION_SLOW", read.slowEngine, 0, 99));
   read.failsFrom =
       Settings::Stage(std::max(0, choiceOf("PARTITA_EMULATION_FAIL_FROM",
                                            {"first", "capture", "replay"})));

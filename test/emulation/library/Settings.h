@@ -33,6 +33,9 @@
 //   PARTITA_EMULATION_FAIL_FROM first, capture or replay: from when on (first)
 //   PARTITA_EMULATION_DROP      work that device 1 accepts and never does, such
 //                               as cublasLtMatmul: a wrong kernel
+//   PARTITA_EMULATION_WRONG     an engine whose large results are wrong on
+//                               device 1; see Mishaps.h
+//   PARTITA_EMULATION_SLOW      an engine that takes 0.4 s longer
 //   PARTITA_EMULATION_STALL     init or connect: where NCCL never finds its
 //                               peers
 //   PARTITA_EMULATION_IDLE      1: a line on stderr whenever the host has
@@ -69,6 +72,7 @@ struct Settings {
   std::string failingCall, droppedWork;
   enum class Stage { first, capture, replay } failsFrom = Stage::first;
   enum class Stall { none, init, connect } stall = Stall::none;
+  std::int64_t wrongEngine = INT64_MAX, slowEngine = INT64_MAX;
   bool tellsIdleness = false;
 };
 

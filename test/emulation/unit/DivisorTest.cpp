@@ -11,6 +11,18 @@
 #include <limits>
 #include <vector>
 
+TEST(Divisor, is_exact_in_32_bits) {
+  constexpr int kMost = std::numeric_limits<int>::max();
+  for (int bits = 1; bits < 31; ++bits)
+    for (int size :
+         {(1 << bits) - 1, 1 << bits, (1 << bits) + 1, kMost / bits}) {
+      const partita::kernels::ShortDivisor divisor(size);
+      const int last = kMost / size * size;
+      for (int n : {size - 1, size, last - 1, last, kMost})
+        EXPECT_EQ(n / divisor, n / size) << n << " / " << size;
+    }
+}
+
 TEST(Divisor, is_exact_for_all_sizes) {
   constexpr std::int64_t kMost = std::numeric_limits<std::int64_t>::max();
   std::vector<std::int64_t> sizes = {896, 151936, kMost / 3, kMost};

@@ -220,8 +220,9 @@ protected:
   ~TiledConv() override { kernels::convLimits() = {}; }
 
   std::vector<kernels::ConvTile> tilesOf(const ConvSizes &sizes, DType result) {
-    return kernels::planTiles({{}, &device}, {sizes, kernels::ConvPass::forward,
-                                              false, DType::bf16, result});
+    return kernels::planTiles(
+        kernels::presentGpu(device),
+        {sizes, kernels::ConvPass::forward, false, DType::bf16, result});
   }
 };
 

@@ -120,6 +120,25 @@ TEST_F(Movement, transposes_of_other_ranks) {
   EXPECT_THROW(Transpose(device, {2, 3}, {0}), Error);
 }
 
+// A GPU shapes its tiles by the shorter side, and its words by the last axis.
+TEST_F(Movement, transposes_of_any_sides) {
+  for (std::int64_t side : {2, 3, 31, 73, 128, 129})
+    for (std::int64_t run : {1, 2, 3, 4}) {
+      const std::int64_t other = 131 + 2500 / side;
+      checkTranspose({2, side, other, run}, {0, 2, 1, 3});
+      checkTranspose({other, 2, side, run}, {2, 1, 0, 3});
+    }
+}
+
+TEST_F(Movement, pads_that_crop_and_spread) {
+  for (std::int64_t low : {-3, -1, 0, 4})
+    for (std::int64_t interior : {0, 1, 2})
+      for (std::int64_t high : {-2, 0, 4}) {
+        checkPad({6, 8}, {high, low}, {1, interior}, {low, high});
+        checkPad({2, 5, 4}, {0, low, 0}, {0, interior, 0}, {1, high, 0});
+      }
+}
+
 TEST_F(Movement, slices) {
   checkSlice({4, 5, 6}, {0, 0, 0}, {4, 5, 6}, {1, 1, 1});
   checkSlice({4, 5, 6}, {1, 0, 0}, {2, 5, 6}, {1, 1, 1});

@@ -197,6 +197,20 @@ TEST_F(Pool, kernels_strides_dilations) {
         }
 }
 
+// A GPU takes eight planes in a thread, and its gradient's rows in chunks.
+TEST_F(Pool, planes_and_chunks) {
+  setenv("PARTITA_SMALL_TILES", "1", /*overwrite=*/1);
+  for (std::int64_t channels : {1, 7, 12, 17, 24}) {
+    check({3, channels, 13, 6}, {3, 3}, {2, 1}, {1, 1}, {1, 1, 1, 1}, true);
+    check({2, channels, 40}, {2}, {3}, {2}, {0, 1}, false);
+    check({1, channels, 9, 4, 5}, {3, 2, 2}, {1, 2, 2}, {2, 1, 1},
+          {2, 0, 1, 0, 0, 1}, false);
+  }
+  // A byte cannot count these taps.
+  check({1, 4, 19, 18}, {17, 17}, {1, 1}, {1, 1}, {0, 0, 0, 0}, false);
+  unsetenv("PARTITA_SMALL_TILES");
+}
+
 TEST_F(Pool, fast_paths) {
   for (std::int64_t size : {1, 2, 6, 7, 14, 28, 33})
     for (std::int64_t width : {2, 7, 16, 35, 130})
