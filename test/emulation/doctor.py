@@ -77,7 +77,7 @@ def main(link_file, card, fault, *arguments):
     )
     os.environ["CXX"] = write_script(
         "c++",
-        '[[ $* == *libPartitaLaunchCuda* ]] || exec c++ "$@"\n'
+        '[[ $* == *libPartitaKernelsCuda* ]] || exec c++ "$@"\n'
         f'exec {tools.linker} "${{@:1:3}}" {shlex.join(tools.link)}',
     )
     os.environ.update(

@@ -167,7 +167,7 @@ static std::string checkPattern(const std::string &pattern) {
   Words names;
   for (const doctor::Trial &trial : doctor::allTrials())
     names.push_back(trial.name.str());
-  names.emplace_back("step");
+  llvm::append_values(names, "step", "unet");
   if (llvm::any_of(names, [&](StringRef name) { return one.selects(name); }))
     return "";
   return "--only: '" + pattern + "' matches none of " + llvm::join(names, ", ");
@@ -196,7 +196,7 @@ int runDoctor(const Words &words) {
   line.toggle("--full",
               "also train through every route of GPU kernels and every kind "
               "of plan on this host, compare with the CPU target, and time a "
-              "step",
+              "decoder and a U-Net",
               isFull);
   line.option("--only", "PATTERN",
               "run only the trials that match, such as 'attention-*'; may be "
@@ -244,6 +244,14 @@ int runDoctor(const Words &words) {
   doctor.trials.folder = sources.empty() ? doctor.folder : sources;
   if (!makeDirectory(doctor.trials.folder))
     return kFailure;
+  auto report = [&](llvm::raw_ostream &os) {
+    os << doctor.log.anonymous(doctor.hosts, doctor.remote, doctor.folder);
+  };
+  // A check that hangs or is killed leaves all that came before it.
+  if (!llvm::sys::fs::exists(output) || llvm::sys::fs::is_regular_file(output))
+    doctor.log.onLine = [&, canWrite = output != "-"]() mutable {
+      canWrite = canWrite && writeFile(output, report);
+    };
   bool isPart = !architecture.empty() || !doctor.trials.patterns.empty();
   if (isFull || isPart)
     doctor.log.width = 24;
@@ -254,9 +262,7 @@ int runDoctor(const Words &words) {
   Words failed = doctor.log.failedChecks;
   if (isFull && !failed.empty())
     doctor.log.say("failed", llvm::join(failed, ", "));
-  bool isWritten = writeOutput("report", output, [&](auto &os) {
-    os << doctor.log.anonymous(doctor.hosts, doctor.remote, doctor.folder);
-  });
+  bool isWritten = writeOutput("report", output, report);
   return exitCode(failed.empty() && isWritten);
 }
 

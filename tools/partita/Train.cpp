@@ -126,6 +126,11 @@ void addRunOptions(Command &line, launch::Training &training) {
                "how often to restart from the last checkpoint after a rank or "
                "host is lost (default 3)",
                training.maxRestarts, 0);
+  line.onOff(
+      "--processes",
+      "without --hosts: give each rank a process, through mpirun, rather "
+      "than a thread (default on for several GPUs)",
+      training.processes);
   line.onOff("--adapt",
              "take back a lost host that answers again, and plan again when "
              "the ranks' speeds have changed for long (default on)",

@@ -34,6 +34,8 @@ def early_errors():
         (["--stepz", 1], 2, "did you mean --steps?"),
         (["--synthetic"], 2, "exclude each other"),
         (["--graphs", "off"], 2, "no option of --target cpu"),
+        (["--autotune"], 2, "no option of --target cpu"),
+        (["--processes", "off", "--hosts", "a"], 2, "leave out --hosts"),
         (["--precision", "fp16"], 2, "is for GPUs"),
         (["--hosts", "-oops"], 2, "expected host names"),
         (["--hosts", "a b'$(touch hacked)"], 2, "expected host names"),
@@ -118,7 +120,7 @@ def config() -> None:
     flags = ["--machine", "#1: two.yaml", "--grid", "2:batch", "--nesterov"]
     flags += ["--freeze", "w1", "--group", "*2:lr_scale=2,weight_decay=0.1"]
     flags += ["--class-weights", "1,2,1,1", "--lr", "2e-2", "--overlap", "off"]
-    flags += ["-o", "my \"net\"\\ \u00e9\n.onnx", "--html", RUN / "no"]
+    flags += ["-o", 'my "net"\\ \u00e9\n.onnx', "--html", RUN / "no"]
     train(*flags, "--steps", 3, saying="compiling")
     file = Path("..", RUN, "config.yaml")
     written = Path(RUN, "config.yaml").read_text()
@@ -211,6 +213,8 @@ def threads():
 
 
 def processes():
+    interruptions(*TWO, "--processes", "on")
+    lasting_failures(*TWO, "--processes", "on")
     interruptions("--hosts", "localhost:2")
     lasting_failures("--hosts", "localhost:2")
 
@@ -313,6 +317,15 @@ def cuda():
     shutil.rmtree("stand-ins")
     assert "micro-batches" not in train("--target", "cuda", *flags, run="large")
     runs.expect_same_training("small", "large", 1e-5)
+    for words, count in ([], 2), (["--processes", "off"], 1):
+        shutil.rmtree(RUN, ignore_errors=True)
+        with Job(
+            "--target", "cuda", *TWO, *FOREVER, "--checkpoint-every", 5, *words
+        ) as job:
+            job.until(lambda: checkpoint() > 0)
+            assert len(ranks()) == count
+            job.process.terminate()
+            job.ends(143)
     interruptions("--target", "cuda", "--graphs", "on", *TWO)
     interruptions(
         "--target", "cuda", "--hosts", "localhost:2", "--channel", "mpi"

@@ -74,6 +74,7 @@ void Log::say(StringRef check, const std::string &line) {
   add(padded + line + "\n");
   llvm::outs() << padded << line << "\n";
   llvm::outs().flush();
+  onLine();
 }
 
 bool Log::conclude(StringRef check, const std::string &fault,

@@ -50,6 +50,8 @@ public:
   /// The names of checks are padded to this width.
   size_t width = 10;
   Words failedChecks;
+  /// This is called after each line of `say`.
+  std::function<void()> onLine = [] {};
 
 private:
   std::string text;

@@ -86,6 +86,86 @@ std::string volumeLayers() {
                       {kSamples, 2, kSide, kSide, kSide});
 }
 
+std::string depthwiseLayers() {
+  constexpr int64_t kChannels = 16, kSide = 12;
+  const Dims image = {kBatch, kChannels, kSide, kSide};
+  GraphBuilder graph;
+  Value x = graph.node(
+      "Conv",
+      {graph.floatInput("image", image),
+       graph.weight("mix.weight", {kChannels, kChannels, 1, 1}, kChannels)});
+  for (int64_t side : {3, 7}) {
+    const std::string name = "side" + std::to_string(side);
+    x = graph.node("Conv",
+                   {graph.node("Tanh", {x}),
+                    graph.weight(name + ".weight", {kChannels, 1, side, side},
+                                 side * side),
+                    graph.weight(name + ".bias", {kChannels}, side * side)},
+                   {{"group", kChannels}, {"pads", Dims(4, side / 2)}});
+  }
+  return graph.finish(x, image);
+}
+
+std::string fourierLayers() {
+  constexpr int64_t kLength = 24;
+  GraphBuilder graph;
+  Value x = graph.floatInput("signal", {kBatch, kLength});
+  x = graph.reshape(graph.linear("first", x, kLength, kLength),
+                    {kBatch, kLength, 1});
+  for (int64_t modes : {kLength / 2 + 1, kLength / 4}) {
+    x = graph.node("DFT", {x}, {{"onesided", 1}});
+    x = graph.node("Slice",
+                   {x, graph.list({0}), graph.list({modes}), graph.list({1})});
+    x = graph.node("Mul", {x, graph.weight("modes" + std::to_string(modes),
+                                           {modes, 2}, 1)});
+    x = graph.node("DFT", {x, graph.integers({kLength}, {})},
+                   {{"onesided", 1}, {"inverse", 1}});
+  }
+  return graph.finish(x, {kBatch, kLength, 1});
+}
+
+std::string unet(const UNet &sizes) {
+  constexpr int64_t kLabels = 4;
+  GraphBuilder graph;
+  const int64_t side = sizes.side;
+  Value x = graph.floatInput("volume", {sizes.batch, 1, side, side, side});
+  int64_t channels = 1, layers = 0;
+  auto layer =
+      [&](const char *type, const Dims &weight, int64_t to,
+          const std::vector<GraphBuilder::Attribute> &attributes = {}) {
+        const std::string name = "layer" + std::to_string(++layers);
+        x = graph.node(type,
+                       {x, graph.weight(name + ".weight", weight, channels),
+                        graph.weight(name + ".bias", {to}, channels)},
+                       attributes);
+        channels = to;
+      };
+  auto twoConvolutions = [&](int64_t to) {
+    for (int i = 0; i < 2; ++i) {
+      layer("Conv", {to, channels, 3, 3, 3}, to, {{"pads", Dims(6, 1)}});
+      layer("InstanceNormalization", {to}, to);
+      x = graph.node("Relu", {x});
+    }
+  };
+  twoConvolutions(sizes.channels);
+  std::vector<Value> skipped;
+  for (int64_t level = 1; level < sizes.levels; ++level) {
+    skipped.push_back(x);
+    x = graph.node("MaxPool", {x},
+                   {{"kernel_shape", Dims(3, 2)}, {"strides", Dims(3, 2)}});
+    twoConvolutions(2 * channels);
+  }
+  for (; !skipped.empty(); skipped.pop_back()) {
+    layer("ConvTranspose", {channels, channels / 2, 2, 2, 2}, channels / 2,
+          {{"strides", Dims(3, 2)}});
+    x = graph.node("Concat", {skipped.back(), x}, {{"axis", 1}});
+    channels *= 2;
+    twoConvolutions(channels / 2);
+  }
+  layer("Conv", {kLabels, channels, 1, 1, 1}, kLabels);
+  return graph.finish(x, {sizes.batch, kLabels, side, side, side});
+}
+
 std::string sequenceLayers() {
   constexpr int64_t kSteps = 8, kWidth = 16, kKept = 4;
   GraphBuilder graph;

@@ -24,6 +24,10 @@ std::string classifier();
 std::string imageLayers();
 /// A 3D U-Net of one level, with group norm.
 std::string volumeLayers();
+/// A pointwise convolution, and depthwise ones with sides of 3 and 7.
+std::string depthwiseLayers();
+/// Two transforms of a real signal and back, of which one keeps a few modes.
+std::string fourierLayers();
 /// An LSTM, a Fourier transform, a running sum and a scatter.
 std::string sequenceLayers();
 /// Two projections by the two experts that each token has chosen.
@@ -41,6 +45,13 @@ struct Decoder {
           heads = 2, headSize = 64;
 };
 std::string decoder(const Decoder &sizes);
+
+/// A 3D U-Net with instance norms and max pooling, whose channels double at
+/// each level. partita_torch/timed_step.py has it too.
+struct UNet {
+  int64_t batch = 2, side = 16, channels = 8, levels = 2;
+};
+std::string unet(const UNet &sizes);
 
 } // namespace partita::doctor
 

@@ -9,6 +9,7 @@
 #include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Doctor/Models.h"
+#include "tools/lib/Doctor/SlowKernels.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -32,42 +33,78 @@ static double settledStepOf(const std::string &metrics) {
   return steps.empty() ? 0 : steps[steps.size() / 2];
 }
 
+namespace {
+struct TimedModel {
+  std::string onnx, loss;
+  /// These words describe the same model to partita_torch.timed_step.
+  Words twin;
+  bool listsKernels = false;
+};
+} // namespace
+
+static TimedModel timed(const Decoder &sizes) {
+  TimedModel model{decoder(sizes), "causal_lm", {}};
+  for (int64_t size : {sizes.batch, sizes.tokens, sizes.words, sizes.blocks,
+                       sizes.width, sizes.heads, sizes.headSize})
+    model.twin.push_back(std::to_string(size));
+  return model;
+}
+
+static TimedModel timed(const UNet &sizes) {
+  TimedModel model{
+      unet(sizes), "cross_entropy", {"unet"}, /*listsKernels=*/true};
+  for (int64_t size : {sizes.batch, sizes.side, sizes.channels, sizes.levels})
+    model.twin.push_back(std::to_string(size));
+  return model;
+}
+
 /// Returns the clause with PyTorch's step, or with why there is none.
-static std::string timePyTorch(const Decoder &sizes, const std::string &device,
+static std::string timePyTorch(const TimedModel &model,
+                               const std::string &device,
                                const std::string &precision, Log &log) {
   const char *python = std::getenv("PARTITA_PYTHON");
   Words command = {python ? python : "python3", "-m",
                    "partita_torch.timed_step", device, precision};
-  for (int64_t size :
-       {sizes.batch, sizes.tokens, sizes.words, sizes.blocks, sizes.width,
-        sizes.heads, sizes.headSize, int64_t(kSteps)})
-    command.push_back(std::to_string(size));
+  llvm::append_range(command, model.twin);
+  command.push_back(std::to_string(kSteps));
   Outcome outcome = execute(command);
   log.add(outcome);
   Json result;
   if (!outcome.fault.empty() ||
       parseJson(llvm::StringRef(outcome.output).rsplit("result: ").second,
                 result))
-    return "no PyTorch for this device";
+    return llvm::StringRef(outcome.output).contains("OutOfMemoryError")
+               ? "PyTorch runs out of memory"
+               : "no PyTorch for this device";
   return formatSeconds(result.value("seconds", 0.0)) + " in PyTorch " +
          result.value("version", "") + " eager";
 }
 
 /// Returns the seconds of a step, or 0 after a failure.
-static double timeDecoder(const std::string &name, const Decoder &sizes,
-                          const TrialOptions &options,
-                          const std::string &machineFile, Log &log) {
+static double timeModel(const std::string &name, const TimedModel &model,
+                        const std::string &precision,
+                        const TrialOptions &options,
+                        const std::string &machineFile, Log &log) {
   bool hasGpus = !options.architectures.empty();
   std::string run = options.folder + "/" + name,
-              target = hasGpus ? "cuda" : "cpu",
-              precision = hasGpus ? options.halfType() : "fp32";
-  std::ofstream(run + ".onnx", std::ios::binary) << decoder(sizes);
-  std::string fault = log.add(executePartita(
-      {"train", run + ".onnx", "--synthetic", "--loss=causal_lm",
-       "--optimizer=adamw", "--lr=1e-4", "--steps=" + std::to_string(kSteps),
-       "--target=" + target, "--precision=" + precision, "--ranks=1",
-       "--machine=" + machineFile, "--max-restarts=0", "--run-dir=" + run,
-       "--cache-dir=" + options.folder + "/cache"}));
+              target = hasGpus ? "cuda" : "cpu";
+  std::ofstream(run + ".onnx", std::ios::binary) << model.onnx;
+  const Words program = {run + ".onnx",
+                         "--loss=" + model.loss,
+                         "--optimizer=adamw",
+                         "--target=" + target,
+                         "--precision=" + precision,
+                         "--ranks=1",
+                         "--machine=" + machineFile};
+  Words train = {"train",
+                 "--synthetic",
+                 "--lr=1e-4",
+                 "--steps=" + std::to_string(kSteps),
+                 "--max-restarts=0",
+                 "--run-dir=" + run,
+                 "--cache-dir=" + options.folder + "/cache"};
+  llvm::append_range(train, program);
+  std::string fault = log.add(executePartita(train));
   if (!fault.empty()) {
     log.conclude(name, fault);
     return 0;
@@ -78,24 +115,36 @@ static double timeDecoder(const std::string &name, const Decoder &sizes,
   log.conclude(name, "",
                llvm::formatv("{0} measured, {1} simulated, {2}",
                              formatSeconds(measured), formatSeconds(simulated),
-                             timePyTorch(sizes, target, precision, log)));
+                             timePyTorch(model, target, precision, log)));
+  if (hasGpus && model.listsKernels)
+    listSlowKernels(name, program, run, log);
   return measured;
 }
 
 void timeSteps(const TrialOptions &options, const std::string &machineFile,
                Log &log) {
-  if (!options.selects("step"))
-    return;
-  // A GPU takes the small step in about the time of its launches. The large
-  // one would take any slower device too long.
-  constexpr double kLongestSmallStep = 5e-3;
-  Decoder large{Mask::causal,   /*batch=*/4,  /*tokens=*/1024,
-                /*words=*/8192, /*blocks=*/4, /*width=*/1024,
-                /*heads=*/16};
-  double seconds = timeDecoder("step", {}, options, machineFile, log);
-  if (!options.architectures.empty() && seconds > 0 &&
-      seconds < kLongestSmallStep)
-    timeDecoder("large-step", large, options, machineFile, log);
+  const bool hasGpus = !options.architectures.empty();
+  const std::string usual = hasGpus ? options.halfType() : "fp32";
+  auto time = [&](const std::string &name, const auto &sizes,
+                  const std::string &precision) {
+    return timeModel(name, timed(sizes), precision, options, machineFile, log);
+  };
+  // A GPU takes a small step in about the time of its launches. The large ones
+  // would take any slower device too long.
+  auto isFast = [&](double seconds) {
+    constexpr double kLongestSmallStep = 5e-3;
+    return hasGpus && seconds > 0 && seconds < kLongestSmallStep;
+  };
+  if (options.selects("step") && isFast(time("step", Decoder(), usual)))
+    time("large-step",
+         Decoder{Mask::causal, /*batch=*/4, /*tokens=*/1024,
+                 /*words=*/8192, /*blocks=*/4, /*width=*/1024, /*heads=*/16},
+         usual);
+  if (options.selects("unet") && isFast(time("unet", UNet(), usual)))
+    for (const std::string &precision : Words{usual, "fp32"})
+      time("large-unet-" + precision,
+           UNet{/*batch=*/2, /*side=*/128, /*channels=*/32, /*levels=*/4},
+           precision);
 }
 
 } // namespace partita::doctor

@@ -12,8 +12,9 @@
 
 namespace partita::doctor {
 
-/// Times a decoder on one device, beside its simulation and beside PyTorch if
-/// that is installed. A larger one follows if the device is fast enough.
+/// Times a decoder and a U-Net on one device, beside its simulation and beside
+/// PyTorch if that is installed. Those of real size follow if the device is
+/// fast enough.
 void timeSteps(const TrialOptions &options, const std::string &machineFile,
                Log &log);
 

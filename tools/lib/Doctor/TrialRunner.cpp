@@ -6,15 +6,14 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Doctor/TrialRunner.h"
-#include "codegen/Program/LinkFile.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "partita/types.h"
 #include "runtime/base/Routes.h"
 #include "runtime/io/Json.h"
 #include "tools/lib/Doctor/Trials.h"
 #include "tools/lib/Doctor/Updates.h"
+#include "tools/lib/Launch/OpenMpi.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/ThreadPool.h"
 #include <fstream>
@@ -69,6 +68,9 @@ private:
   };
 
   bool hasGpus() const { return !options.architectures.empty(); }
+  bool wantsProcesses(const Trial &trial) const {
+    return trial.hasProcesses.value_or(hasGpus() && trial.ranks > 1);
+  }
   std::string pathOf(const Trial &trial, const char *ending) const {
     return options.folder + "/" + trial.name.str() + ending;
   }
@@ -126,6 +128,8 @@ Words TrialRunner::executionFlags(const Trial &trial) const {
   Words flags = wordsOf(trial.execution);
   std::replace(flags.begin(), flags.end(), std::string("HALF"),
                options.halfType());
+  std::replace(flags.begin(), flags.end(), std::string("TF32"),
+               std::string(options.halfType() == "bf16" ? "tf32" : "fp32"));
   // The usual scale would overflow, and skip the few steps that there are.
   if (llvm::is_contained(flags, "fp16"))
     flags.emplace_back("--loss-scale=256");
@@ -180,17 +184,11 @@ static Words routesIn(const std::string &metrics) {
 
 void TrialRunner::train(const Trial &trial) {
   Words command = wordsOf("env " + trial.environment.str());
-  if (trial.hasProcesses) {
-    std::string mpirun = codegen::findClusterTool("mpirun");
-    if (mpirun.empty())
+  if (wantsProcesses(trial)) {
+    const Words mpirun = launch::mpirunOnThisHost(trial.ranks);
+    if (mpirun.empty() && trial.hasProcesses)
       return log.say(trial.name, "left out: Open MPI is not installed");
-    // Open MPI takes its prefix from its own path, and refuses that of /bin.
-    if (llvm::StringRef(mpirun).starts_with("/bin/") &&
-        llvm::sys::fs::exists("/usr" + mpirun))
-      mpirun.insert(0, "/usr");
-    llvm::append_values(command, mpirun, "--allow-run-as-root",
-                        "--oversubscribe", "--bind-to", "none", "-np",
-                        std::to_string(trial.ranks));
+    llvm::append_range(command, mpirun);
   }
   llvm::append_values(command, programs[trial.name]->path, "--save",
                       pathOf(trial, ".found"), "--metrics",
@@ -242,7 +240,7 @@ void TrialRunner::describe(const Trial &trial) {
                        {"environment", wordsOf(trial.environment)},
                        {"flags", runFlags()},
                        {"ranks", trial.ranks},
-                       {"processes", trial.hasProcesses},
+                       {"processes", wantsProcesses(trial)},
                        {"tolerance", trial.tolerance()}});
   std::ofstream(options.folder + "/trials.json") << dumpJson(described, 1);
   log.conclude(trial.name, "", "emitted");

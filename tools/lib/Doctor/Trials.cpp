@@ -51,6 +51,10 @@ llvm::ArrayRef<Trial> allTrials() {
       {"volume", volumeLayers, kPlain, kHalf, "conv-cudnn"},
       {"volume-in-tiles", volumeLayers, kPlain, kHalf, "conv-tiles",
        kSmallTiles},
+      {"volume-tf32", volumeLayers, kPlain, "--precision TF32", "conv-cudnn"},
+      {"depthwise", depthwiseLayers, kValues, "", "conv-cudnn"},
+      {"depthwise-16-bit", depthwiseLayers, kValues, kHalf, "conv-cudnn"},
+      {"real-spectra", fourierLayers, kValues},
       {"sequence", sequenceLayers, kPlain},
       {"attention-fp32", causal, kText, "", "attention-fp32"},
       {"attention-causal", causal, kText, kHalf, "attention-cudnn"},
@@ -89,6 +93,7 @@ llvm::ArrayRef<Trial> allTrials() {
 
       {"data-parallel", imageLayers, kImage, "--ranks 2", "", "", 2},
       {"processes", imageLayers, kImage, "--ranks 2", "", "", 2, true},
+      {"threads", imageLayers, kImage, "--ranks 2", "", "", 2, false},
       {"parameter-server", imageLayers, kImage,
        "--ranks 2 --sync parameter_server --sync dense*=factor_broadcast", "",
        "", 2},

@@ -16,6 +16,7 @@
 
 #include "llvm/ADT/ArrayRef.h"
 #include "llvm/ADT/StringRef.h"
+#include <optional>
 #include <string>
 
 namespace partita::doctor {
@@ -28,15 +29,16 @@ struct Trial {
   /// them too.
   llvm::StringRef training;
   /// These must not change it beyond rounding. HALF stands for the GPU's type
-  /// of 16 bits.
+  /// of 16 bits, and TF32 for that type where the GPU has it.
   llvm::StringRef execution = "";
   /// The routes of base/Routes.h that the trial is there for.
   llvm::StringRef routes = "";
   /// These variables make so small a model take those routes.
   llvm::StringRef environment = "";
   int ranks = 1;
-  /// The ranks are processes of mpirun instead of threads.
-  bool hasProcesses = false;
+  /// Whether the ranks are processes of mpirun. By default those of GPUs are,
+  /// as in `partita train`.
+  std::optional<bool> hasProcesses = std::nullopt;
 
   bool isRounded() const;
   /// Returns by how much a tensor's change may differ from the reference's,

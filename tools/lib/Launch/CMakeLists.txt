@@ -8,6 +8,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Gpus.cpp
   HostFacts.cpp
   Libraries.cpp
+  LocalLauncher.cpp
   Mirror.cpp
   MpiLauncher.cpp
   Network.cpp
@@ -22,6 +23,5 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Shipping.cpp
   Staging.cpp
   Survey.cpp
-  ThreadLauncher.cpp
   Training.cpp
   LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain)

@@ -41,9 +41,8 @@ public:
   /// The best --cpu-arch that all hosts run.
   virtual std::string cpuArch() { return "native"; }
   /// Runs the program of the run directory, and passes on a signal. Afterwards
-  /// no rank is left, and the outputs are on this host. `devices` are those of
-  /// the plan, or empty for all.
-  virtual Ending run(const HostList &placement, llvm::ArrayRef<int64_t> devices,
+  /// no rank is left, and the outputs are on this host.
+  virtual Ending run(const HostList &placement, const plan::Plan &compiled,
                      Flags flags) = 0;
   /// Removes what a finished run has left on hosts.
   virtual void cleanUp() {}
@@ -53,8 +52,8 @@ public:
 };
 
 /// Both make sure that every rank will find its input files.
-std::unique_ptr<Launcher> makeThreadLauncher(const Training &training,
-                                             const RunDirectory &run);
+std::unique_ptr<Launcher> makeLocalLauncher(const Training &training,
+                                            const RunDirectory &run);
 std::unique_ptr<Launcher> makeMpiLauncher(const Training &training,
                                           const RunDirectory &run);
 

@@ -63,7 +63,7 @@ public:
   std::vector<DetectedHost> detectedHosts() override;
   Network network() const override { return cluster.network(); }
   std::string cpuArch() override { return cluster.cpuArch(); }
-  Ending run(const HostList &placement, llvm::ArrayRef<int64_t> devices,
+  Ending run(const HostList &placement, const plan::Plan &compiled,
              Flags flags) override;
   void cleanUp() override { warn(cluster.cleanUp()); }
 
@@ -196,7 +196,7 @@ int MpiLauncher::supervise(const HostList &placement,
   return process.waitAtMost(/*seconds=*/5, [] {});
 }
 
-Ending MpiLauncher::run(const HostList &placement, llvm::ArrayRef<int64_t>,
+Ending MpiLauncher::run(const HostList &placement, const plan::Plan &,
                         Flags flags) {
   auto endJob = llvm::make_scope_exit([&] { job.reset(); });
   flags = withAbsolutePaths(flags);

@@ -8,6 +8,7 @@
 #include "tools/lib/Launch/OpenMpi.h"
 #include "codegen/Program/LinkFile.h"
 #include "partita/types.h"
+#include "runtime/io/File.h"
 
 namespace partita::launch {
 
@@ -37,6 +38,33 @@ OpenMpi::OpenMpi() : mpirun(requireTool("mpirun", "openmpi-bin")) {
   plugins = after("path:pkglibdir:");
   messages = after("path:pkgdatadir:");
   settings = after("path:sysconfdir:");
+}
+
+Words mpirunOnThisHost(int64_t processes) {
+  std::string mpirun = codegen::findClusterTool("mpirun");
+  if (mpirun.empty())
+    return {};
+  const std::string count = std::to_string(processes);
+  // Open MPI takes its prefix from its own path, and refuses that of /bin.
+  if (llvm::StringRef(mpirun).starts_with("/bin/") &&
+      fileExists("/usr" + mpirun))
+    mpirun.insert(0, "/usr");
+  // It insists on a login command, although it uses none here, and it would
+  // put its own folders first on the paths of the ranks.
+  return {"env",
+          "OMPI_MCA_plm_rsh_agent=false",
+          "PRTE_MCA_plm_ssh_agent=false",
+          "OMPI_MCA_orte_execute_quiet=1",
+          mpirun,
+          "--noprefix",
+          "--allow-run-as-root",
+          "--oversubscribe",
+          "--bind-to",
+          "none",
+          "--host",
+          "localhost:" + count,
+          "-np",
+          count};
 }
 
 Words OpenMpi::option(Parameter parameter, const std::string &value) const {

@@ -40,6 +40,10 @@ public:
 /// that names its Debian package.
 std::string requireTool(const std::string &name, const std::string &package);
 
+/// Returns the words that start a program several times on this host, or none
+/// if there is no mpirun.
+Words mpirunOnThisHost(int64_t processes);
+
 } // namespace partita::launch
 
 #endif // PARTITA_TOOLS_LIB_LAUNCH_OPENMPI_H

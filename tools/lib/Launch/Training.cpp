@@ -142,7 +142,7 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
   prepareOutputs(flags);
   checkOutput("-o", training.trainedModel, /*isDirectory=*/false);
   checkOutput("--html", training.report, /*isDirectory=*/false);
-  launcher = training.hosts.empty() ? makeThreadLauncher(training, directory)
+  launcher = training.hosts.empty() ? makeLocalLauncher(training, directory)
                                     : makeMpiLauncher(training, directory);
   launcher->whileRunning = [this] {
     if (!start.isAccepted() && start.hasBegun())
@@ -256,7 +256,7 @@ Ending Supervisor::launch(const Placement &placement,
   if (compiled.isDiloco() && !hosts.empty() && !all.find("--site-dir"))
     all.set({"--site-dir", kRemoteSites});
   fs::remove(pathOf("--status"));
-  return launcher->run(hosts, compiled.devices, all);
+  return launcher->run(hosts, compiled, all);
 }
 
 std::string Supervisor::adapt(const Placement &placement,
@@ -391,6 +391,8 @@ std::string Training::complete(const std::string &modelName) {
     if (value.empty())
       value = fallback;
   };
+  if (processes == false && !hosts.empty())
+    return "--processes off keeps all ranks on this host; leave out --hosts";
   orElse(runDirectory, modelName + ".run");
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };
   orElse(trainedModel, inRun(run_files::kOnnx));

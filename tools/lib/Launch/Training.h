@@ -80,6 +80,8 @@ public:
   HostList hosts;
   RemoteOptions remote;
   int64_t maxRestarts = 3;
+  /// Whether the ranks of a run without hosts are processes, if the user says.
+  std::optional<bool> processes;
   /// True if the run begins anew, whatever its directory holds.
   bool beginsAnew = false;
   /// Whether lost hosts may return, and changed speeds lead to a new plan.

@@ -1,11 +1,13 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Times the decoder of `partita doctor --full` in PyTorch."""
+"""Times the decoder or the U-Net of `partita doctor --full` in PyTorch."""
 
+import itertools
 import json
 import statistics
 import sys
 import time
+from collections.abc import Callable
 from typing import NamedTuple
 
 import torch
@@ -23,7 +25,6 @@ class _Sizes(NamedTuple):
     width: int
     heads: int
     head_size: int
-    steps: int
 
 
 class _Block(nn.Module):  # type: ignore[misc]
@@ -65,23 +66,88 @@ class _Block(nn.Module):  # type: ignore[misc]
         return x + y
 
 
-def _median_step(device: str, precision: str, sizes: _Sizes) -> float:
+def _two_convolutions(inputs: int, outputs: int) -> nn.Module:
+    layers: list[nn.Module] = []
+    for channels in inputs, outputs:
+        layers.append(nn.Conv3d(channels, outputs, 3, padding=1))
+        layers += nn.InstanceNorm3d(outputs, affine=True), nn.ReLU()
+    return nn.Sequential(*layers)
+
+
+class UNet(nn.Module):  # type: ignore[misc]
+    """This 3D U-Net has instance norms and max pooling."""
+
+    def __init__(self, channels: int = 32, levels: int = 4) -> None:
+        super().__init__()
+        widths = [channels << level for level in range(levels)]
+        rising = list(itertools.pairwise(widths))
+        self.first = _two_convolutions(1, widths[0])
+        self.down = nn.ModuleList(_two_convolutions(a, b) for a, b in rising)
+        self.up = nn.ModuleList(
+            nn.ConvTranspose3d(b, a, 2, 2) for a, b in reversed(rising)
+        )
+        self.merge = nn.ModuleList(
+            _two_convolutions(2 * a, a) for a, _ in reversed(rising)
+        )
+        self.head = nn.Conv3d(widths[0], 4, 1)
+
+    def forward(self, x: Tensor) -> Tensor:
+        levels = [self.first(x)]
+        for block in self.down:
+            levels.append(block(functional.max_pool3d(levels[-1], 2)))
+        x = levels.pop()
+        for up, merge in zip(self.up, self.merge, strict=True):
+            x = merge(torch.cat([levels.pop(), up(x)], 1))
+        x = self.head(x)
+        return x
+
+
+# A model comes with the function that computes its loss.
+_Training = tuple[nn.Module, Callable[[], Tensor]]
+
+
+def _unet(device: str, precision: str, *sizes: int) -> _Training:
+    batch, side, channels, levels = sizes
+    model = UNet(channels, levels).to(device)
+    if precision != "fp32":
+        model = model.to(memory_format=torch.channels_last_3d)
+    volumes = torch.randn(batch, 1, side, side, side, device=device)
+    labels = torch.randint(4, (batch, side, side, side), device=device)
+    return model, lambda: functional.cross_entropy(model(volumes), labels)
+
+
+def _decoder(device: str, sizes: _Sizes) -> _Training:
     model = nn.Sequential(
         nn.Embedding(sizes.words, sizes.width),
         *(_Block(sizes) for _ in range(sizes.blocks)),
         nn.LayerNorm(sizes.width, bias=False),
         nn.Linear(sizes.width, sizes.words, bias=False),
     ).to(device)
-    optimizer = torch.optim.AdamW(model.parameters(), lr=1e-4, fused=True)
-    scaler = torch.GradScaler(device, enabled=precision == "fp16")
     ids = torch.randint(sizes.words, (sizes.batch, sizes.tokens), device=device)
     labels = functional.pad(ids[:, 1:], (0, 1), value=-100).flatten()
+    return model, lambda: functional.cross_entropy(
+        model(ids).flatten(0, 1), labels
+    )
+
+
+def _median_step(device: str, precision: str, *words: str) -> float:
+    *sizes, steps = (int(word) for word in words if word != "unet")
+    model, compute_loss = (
+        _unet(device, precision, *sizes)
+        if "unet" in words
+        else _decoder(device, _Sizes(*sizes))
+    )
+    torch.backends.cudnn.benchmark = True
+    # PyTorch would round the factors of convolutions, which fp32 does not.
+    torch.backends.cudnn.allow_tf32 = False
+    optimizer = torch.optim.AdamW(model.parameters(), lr=1e-4, fused=True)
+    scaler = torch.GradScaler(device, enabled=precision == "fp16")
     seconds = []
-    for _ in range(sizes.steps):
+    for _ in range(steps):
         begin = time.perf_counter()
         optimizer.zero_grad()
         with torch.autocast(device, _TYPES[precision], precision != "fp32"):
-            loss = functional.cross_entropy(model(ids).flatten(0, 1), labels)
+            loss = compute_loss()
         torch.autograd.backward(scaler.scale(loss))
         scaler.step(optimizer)
         scaler.update()
@@ -92,9 +158,7 @@ def _median_step(device: str, precision: str, sizes: _Sizes) -> float:
 
 
 if __name__ == "__main__":
-    _step = _median_step(
-        sys.argv[1], sys.argv[2], _Sizes(*map(int, sys.argv[3:]))
-    )
+    _step = _median_step(*sys.argv[1:])
     print(
         "result:", json.dumps({"seconds": _step, "version": torch.__version__})
     )

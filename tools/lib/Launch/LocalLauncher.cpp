@@ -1,4 +1,4 @@
-//===- ThreadLauncher.cpp - Ranks as threads of one process ---------------===//
+//===- LocalLauncher.cpp - ranks on this host -----------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -8,7 +8,7 @@
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Launcher.h"
-#include "tools/lib/Launch/Process.h"
+#include "tools/lib/Launch/OpenMpi.h"
 #include <filesystem>
 #include <fstream>
 
@@ -23,9 +23,16 @@ Words variablesFor(llvm::ArrayRef<Gpu> gpus) {
 
 namespace {
 
-class ThreadLauncher : public Launcher {
+int64_t ranksOf(const plan::Plan &compiled) {
+  planner::SearchOptions request;
+  request.decisions = std::make_shared<plan::Plan>(compiled);
+  return std::max<int64_t>(planner::ranksAskedFor(request), 1) +
+         compiled.extraRanks();
+}
+
+class LocalLauncher : public Launcher {
 public:
-  ThreadLauncher(const Training &training, const RunDirectory &run)
+  LocalLauncher(const Training &training, const RunDirectory &run)
       : training(training), directory(run),
         facts(HostFacts::ofThisHost(training.pipeline.forGpus)) {}
 
@@ -36,26 +43,31 @@ public:
                  options.merged().extraRanks()}};
   }
 
-  Ending run(const HostList &, llvm::ArrayRef<int64_t> devices,
+  Ending run(const HostList &, const plan::Plan &compiled,
              Flags flags) override {
     // Whatever a host still holds of this run becomes stale.
     std::filesystem::remove(directory.mirrorMark());
     std::string report = directory.path() + "/.partita/memory";
     std::filesystem::remove(report);
     Words command = {"env", kMemoryReportVariable + ("=" + report)};
-    if (std::vector<Gpu> gpus = gpusOf(devices); !gpus.empty())
+    if (std::vector<Gpu> gpus = gpusOf(compiled.devices); !gpus.empty())
       llvm::append_range(command, variablesFor(gpus));
+    const Words mpirun = mpirunFor(ranksOf(compiled), flags);
+    llvm::append_range(command, mpirun);
     // env would take a path with an equals sign for a variable.
     llvm::append_values(command, "sh", "-c", "exec \"$0\" \"$@\"",
                         directory.program());
     llvm::append_range(command, flags.words());
     // An orphan saves and stops; after a second Ctrl-C, this is its second too.
-    Process job(command, {/*captures=*/false, SIGINT, directory.lock()});
+    // mpirun forwards only SIGUSR1, and kills the ranks soon after the others.
+    auto toSend = [&](int signal) { return mpirun.empty() ? signal : SIGUSR1; };
+    Process job(command,
+                {/*captures=*/false, toSend(SIGINT), directory.lock()});
     int forwarded = 0;
     Ending ending{job.wait([&] {
       whileRunning();
       if (int pending = SignalWatch::pending(); pending != forwarded)
-        job.signal(forwarded = pending);
+        job.signal(toSend(forwarded = pending));
     })};
     std::ifstream lines(report);
     for (std::string line; std::getline(lines, line);)
@@ -64,6 +76,40 @@ public:
   }
 
 private:
+  /// Returns what starts the ranks as processes, or nothing for threads. Among
+  /// threads, one GPU's call of CUDA may wait for another's kernel of NCCL,
+  /// which waits for the first GPU.
+  Words mpirunFor(int64_t ranks, const Flags &flags) const {
+    const std::string channel = flags.find("--channel").value_or("");
+    if (!training.processes.value_or(training.pipeline.forGpus && ranks > 1 &&
+                                     channel != "threads"))
+      return {};
+    const std::string obstacle = obstacleToProcesses();
+    if (obstacle.empty())
+      return mpirunOnThisHost(ranks);
+    if (training.processes)
+      throw Error("--processes on: " + obstacle);
+    training.warn("the GPUs run as threads, which can hang under NCCL: " +
+                  obstacle);
+    return {};
+  }
+
+  std::string obstacleToProcesses() const {
+    constexpr double kMostSeconds = 60;
+    Words command = mpirunOnThisHost(1);
+    if (command.empty())
+      return "found no mpirun; install Open MPI (Debian: openmpi-bin)";
+    llvm::append_values(command, directory.program(), "--libraries");
+    Process probe(command, {/*captures=*/true});
+    if (probe.waitAtMost(kMostSeconds, throwIfInterrupted) != 0)
+      return "mpirun cannot start the program; it says: " +
+             llvm::StringRef(probe.output).trim().str();
+    if (!llvm::StringRef(probe.output).contains("Open MPI"))
+      return "Partita was built without Open MPI; install it (Debian: "
+             "libopenmpi-dev) and build again";
+    return "";
+  }
+
   /// Returns the detected GPUs that the plan uses, in ascending order.
   std::vector<Gpu> gpusOf(llvm::ArrayRef<int64_t> devices) const {
     std::vector<Gpu> gpus;
@@ -85,12 +131,12 @@ private:
 
 } // namespace
 
-std::unique_ptr<Launcher> makeThreadLauncher(const Training &training,
-                                             const RunDirectory &run) {
+std::unique_ptr<Launcher> makeLocalLauncher(const Training &training,
+                                            const RunDirectory &run) {
   for (const Flag &flag : training.programFlags)
     if (flag.isInput() && !fileExists(flag.file()))
       throw Error(flag.name + ": '" + flag.value + "' does not exist");
-  return std::make_unique<ThreadLauncher>(training, run);
+  return std::make_unique<LocalLauncher>(training, run);
 }
 
 } // namespace partita::launch
