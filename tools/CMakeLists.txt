@@ -4,6 +4,7 @@ foreach(tool IN ITEMS
     channels-bench kernels-bench partita-measure partita-probe partita-gpus)
   partita_add_room(${tool})
 endforeach()
+partita_add_room(benchmarks/recorder)
 
 set(commitFile "${PROJECT_BINARY_DIR}/share/partita/commit")
 add_custom_target(partita-commit COMMAND "${CMAKE_COMMAND}"

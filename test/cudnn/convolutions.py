@@ -119,7 +119,7 @@ def ask(capability, cases, env):
     ).splitlines()
 
 
-def check(capability, env, without_cores=()):
+def check(capability, env, excused=()):
     # Turing has no bf16, which Partita refuses there.
     precisions = range(4) if capability >= 80 else (0, 1, 3)
     cases = list(itertools.product(LAYERS, range(3), precisions, (0, 1)))
@@ -134,7 +134,8 @@ def check(capability, env, without_cores=()):
         # Without tensor cores, no other engine is deterministic for this one.
         may_be_slow = (name, kind) == ("dilated", 1) and "32" in precision
         wants_cores = "16" in precision and layer.inputs % 8 == 0
-        wants_cores &= (capability, name, kind) not in without_cores
+        if (capability, name, kind) in excused:
+            wants_cores, may_be_slow = False, name.startswith("depthwise")
         if (
             loops
             or (precision == "fp32" and plain < tiles)
@@ -154,5 +155,7 @@ if __name__ == "__main__":
     check_beside_another_cudnn()
     for capability in map(int, sys.argv[1:]):
         check(capability, environment())
-        # cuDNN 9.19 lists no engine on tensor cores for this filter gradient.
-        check(capability, environment_for(linked_cudnn()), [(90, "dilated", 2)])
+        # cuDNN 9.19 lists no engine on tensor cores for these gradients, and
+        # only engine 0 for some tiles of the second.
+        excused = (90, "dilated", 2), (100, "depthwise volumes", 1)
+        check(capability, environment_for(linked_cudnn()), excused)

@@ -10,6 +10,8 @@ A step is AdamW in fp32 with a squared error. All sides get the same weights and
 sample, and must agree on the first loss. They take turns, and each counts its
 fastest step. PyTorch runs in the better of its two memory formats.
 
+"Two halves" are two programs at once, each with half of the sample and no
+border. What they lose against half of one core's time is the machine's own.
 Activations are the arena of the fullest rank less its weights, gradients and
 optimizer state. Peak memory is the resident size of the process, which holds
 both ranks. It needs two quiet cores.
@@ -25,6 +27,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -81,13 +84,17 @@ MODELS: dict[str, Callable[[], Model]] = {
 class Case:
     """A model with its sample, and its programs for one and for two ranks."""
 
-    def __init__(self, name: str, arguments: argparse.Namespace) -> None:
+    def __init__(
+        self, name: str, arguments: argparse.Namespace, is_half: bool = False
+    ) -> None:
         note(f"{name}: exporting and compiling")
         self.folder: Path = arguments.folder.resolve() / "domain" / name
+        if is_half:
+            self.folder /= "half"
         (self.folder / "data").mkdir(parents=True, exist_ok=True)
         torch.manual_seed(0)
         self.net, shape = MODELS[name]()
-        self.x = torch.randn(1, *shape)
+        self.x = torch.randn(1, shape[0], shape[1] // (1 + is_half), *shape[2:])
         model = self.folder / "model.onnx"
         partita_torch.export(
             self.net, self.x, model, dynamic_batch=False, input_names=["x"]
@@ -99,7 +106,7 @@ class Case:
         np.save(self.folder / "data/labels.npy", torch.zeros_like(y))
         self.partita = partita = arguments.build / "bin" / "partita"
         self.activations = {}
-        for ranks in 1, 2:
+        for ranks in [1] if is_half else [1, 2]:
             words = [model, *FLAGS, *["--grid", "2:domain"] * (ranks - 1)]
             output_of(partita, "compile", *words, "-o", self.program(ranks))
             plan = output_of(partita, "simulate", *words, *self.machine(ranks))
@@ -137,10 +144,14 @@ class Case:
         return simulated_seconds(output_of(self.partita, "simulate", *words))
 
     def partita_step(
-        self, ranks: int, threads: int, hosts: network.Cluster | None = None
+        self,
+        ranks: int,
+        threads: int,
+        hosts: network.Cluster | None = None,
+        side: int = 0,
     ) -> tuple[float, int]:
         """Returns the seconds of the fastest step, and the resident bytes."""
-        metrics = self.folder / "metrics.jsonl"
+        metrics = self.folder / f"metrics{side}.jsonl"
         metrics.unlink(missing_ok=True)
         command = [
             *(self.program(ranks), "--data", self.folder / "data"),
@@ -160,6 +171,12 @@ class Case:
             raise Failure(f"the loss is {steps[0]['loss']}, not {self.loss}")
         rate = max(line["samples_per_second"] for line in steps)
         return 1 / rate, lines[-1]["resident_bytes"]
+
+    def step_of_two(self) -> float:
+        """Runs one rank twice at once, and returns the slower one's seconds."""
+        with ThreadPoolExecutor(2) as pool:
+            runs = pool.map(lambda i: self.partita_step(1, 1, side=i), range(2))
+            return max(seconds for seconds, _ in runs)
 
     def torch_step(self) -> float:
         is_image = self.x.dim() == 4
@@ -187,17 +204,19 @@ def bytes_of(report: str, line: str) -> float:
 
 
 def measure(
-    case: Case, arguments: argparse.Namespace, hosts: network.Cluster | None
+    name: str, arguments: argparse.Namespace, hosts: network.Cluster | None
 ) -> dict[str, str]:
+    case, half = Case(name, arguments), Case(name, arguments, is_half=True)
     sides: dict[str, Any] = dict(SIDES)
     if hosts:
         sides["two hosts"] = 2, 1, hosts
-    best = dict.fromkeys([*sides, "PyTorch"], math.inf)
+    best = dict.fromkeys([*sides, "two halves", "PyTorch"], math.inf)
     peaks = {}
     for _ in range(arguments.rounds):
         for side, words in sides.items():
             seconds, peaks[side] = case.partita_step(*words)
             best[side] = min(best[side], seconds)
+        best["two halves"] = min(best["two halves"], half.step_of_two())
         best["PyTorch"] = min(best["PyTorch"], case.torch_step())
     if arguments.predict:
         best["two ranks, predicted"] = case.predicted_step(arguments.predict)
@@ -205,6 +224,7 @@ def measure(
     return {
         **{f"{side} ms": milliseconds(each) for side, each in best.items()},
         "over one core": f"{best['one core'] / best['two ranks']:.2f}",
+        "over two halves": f"{best['two halves'] / best['two ranks']:.2f}",
         "over PyTorch": f"{best['PyTorch'] / best['two ranks']:.2f}",
         "activations of a rank": f"{100 * share:.0f} %",
         "peak MB, one core": f"{peaks['one core'] / 1e6:.0f}",
@@ -243,8 +263,7 @@ def run(arguments: argparse.Namespace) -> None:
                 hosts = stack.enter_context(network.Cluster(2))
                 hosts.shape(arguments.rate)
             rows = [
-                {"model": name}
-                | measure(Case(name, arguments), arguments, hosts)
+                {"model": name} | measure(name, arguments, hosts)
                 for name in arguments.models
             ]
     except (Failure, network.NetworkError) as error:

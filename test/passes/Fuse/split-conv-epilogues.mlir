@@ -1,4 +1,15 @@
-// RUN: partita-opt %s --partita-propagate-layouts=gpus=true --partita-split-conv-epilogues --partita-fuse-pointwise | FileCheck %s
+// RUN: partita-opt %s --split-input-file --partita-propagate-layouts=gpus=true --partita-split-conv-epilogues --partita-fuse-pointwise | FileCheck %s
+
+// CHECK-LABEL: @predict
+// CHECK: nn.conv %{{[^,]*}}, %arg1 {
+// CHECK-NOT: wide
+// CHECK: return
+func.func @predict(%x: tensor<2x4x5xbf16>, %w: tensor<8x4x1xbf16>, %b: tensor<8xf32>) -> tensor<2x8x5xf32> {
+  %y = nn.conv %x, %w bias %b {strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 0, 0>, wide} : tensor<2x4x5xbf16>, tensor<8x4x1xbf16>, tensor<8xf32>
+  return %y : tensor<2x8x5xf32>
+}
+
+// -----
 
 // One loop upcasts, adds the bias and rectifies.
 // CHECK-LABEL: @halves
