@@ -145,7 +145,6 @@ void bindPhaseOptions(CommandLine &line, Phase phase,
     plan::bindPlanOptions(line, options);
   // The options that are declared in this function are partita-opt's alone.
   if (phase == Phase::plan) {
-    bindTargetOption(line, options);
     bindSearchOptions(line, options);
     line.onOff("--gpus", "the same as target=cuda", options.forGpus);
     line.integer("--finalists", "N", "the most plans to simulate",
@@ -154,6 +153,7 @@ void bindPhaseOptions(CommandLine &line, Phase phase,
   }
   // The search schedules its finalists.
   if (phase == Phase::plan || phase == Phase::schedule) {
+    bindTargetOption(line, options);
     bindScheduleOptions(line, options);
     line.number("--link-bytes-per-second", "X", "the rate of network",
                 options.linkBytesPerSecond, 0);

@@ -5,13 +5,14 @@
 // CHECK-NEXT: spmd.all_reduce {{.*}} tensor<3xf64>
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
-  func.func @step_c0(%x: tensor<4x3xf32>) -> tensor<3xf32>
+  func.func @step_c0(%x: tensor<4x3xf32>, %g: tensor<3xf32>) -> tensor<4x3xf32>
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %p = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>
     %m = spmd.all_reduce sum %p over ["data"] : tensor<3xf32>
     %q = nn.variance %x, %m {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>, tensor<3xf32>
     %v = spmd.all_reduce sum %q over ["data"] : tensor<3xf32>
-    return %v : tensor<3xf32>
+    %y = nn.normalize %x, %m, %v, %g, %g {axis = 1 : i64, eps = 0.1} : tensor<4x3xf32>, tensor<3xf32>
+    return %y : tensor<4x3xf32>
   }
 }
 
