@@ -18,6 +18,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 
 // -----
 
+// CHECK-LABEL: data = 3
 module attributes {dist.grid = #dist.grid<data = 3>} {
   spmd.class @c0 ranks [0, 1]
   spmd.class @c1 ranks [2]
