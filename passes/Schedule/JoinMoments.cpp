@@ -20,7 +20,7 @@ namespace partita {
 
 namespace {
 
-/// The all-reduces of a norm's mean and variance in one class.
+/// Joins the all-reduces of a norm's mean and variance in one class of ranks.
 class Moments {
 public:
   Moments(spmd::AllReduceOp mean, spmd::AllReduceOp variance)

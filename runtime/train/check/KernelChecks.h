@@ -27,7 +27,7 @@ std::string checkKernels(Stream &stream, DeviceRange arena = {});
 std::map<Route, std::string> findFaultyRoutes(Stream &stream,
                                               DeviceRange arena);
 
-/// What a matmul or convolution has done with one of its engines.
+/// This records how one engine of a matmul or convolution fared in the check.
 struct EngineTrial {
   std::string call, engine;
   /// This is empty if the result was right.
