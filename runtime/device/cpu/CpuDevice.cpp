@@ -105,6 +105,15 @@ void CpuComm::sync() {
   queue.sync();
 }
 
+void CpuComm::hasten() {
+  if (compute.overlaps)
+    return;
+  ObservedWait observed(compute);
+  Clock::time_point start = Clock::now();
+  sync();
+  compute.waited += secondsSince(start);
+}
+
 void CpuComm::record(Event &event) {
   CpuEvent *state = &stateOf(event);
   std::uint64_t mark = ++state->marked;

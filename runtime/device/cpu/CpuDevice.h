@@ -67,6 +67,7 @@ public:
   void wait(Event &event) override;
   void sync() override;
   void postpone() override { compute.holdsOthers = false; }
+  void hasten() override;
   void finish() noexcept override { queue.finish(); }
   void communicate(const char *name, std::function<void()> work) override {
     enqueue(name, std::move(work));

@@ -87,6 +87,10 @@ public:
   /// together with what is issued next, where beginning takes time.
   virtual void postpone() {}
 
+  /// Tells that another rank waits soon for the work issued so far, even if
+  /// this one never does.
+  virtual void hasten() {}
+
   /// Returns when no issued work will touch a buffer, an event or a
   /// communicator any more: it is done or, after a failure, dropped. Called
   /// before these are destroyed.

@@ -410,6 +410,9 @@ void Redistribution::doCommunicate(Stream &stream, void *staging,
     group->startReduceScatter(stream, staging, plan->sent, plan->type,
                               plan->reduction, site);
   }
+  // A strided window has a halo on one side only, and its sender never waits.
+  if (plan->kind == MoveKind::haloExchange)
+    stream.hasten();
 }
 
 void Redistribution::doUnpack(Stream &stream, const void *x,

@@ -113,10 +113,13 @@ TEST(CrowdedStreamTest, TheRankCommunicatesWhereItWaits) {
     EXPECT_EQ(senders.size(), std::size_t(2 * step - 1));
     compute->wait(updated);
   }
+  comm->run("halo", send);
+  comm->hasten();
+  EXPECT_EQ(senders.size(), 201U);
   comm->run("send", send);
   comm->sync();
   EXPECT_EQ(senders,
-            std::vector<std::thread::id>(201, std::this_thread::get_id()));
+            std::vector<std::thread::id>(202, std::this_thread::get_id()));
 }
 
 // Left to the system, the thread that communicates would often wait for as long
