@@ -145,10 +145,11 @@ OPTIONS = {
     ],
     "target": ["", "--target cuda"],
     "samples": ["", "--data own.py:samples --workers 2", "--data files"],
+    "engines": ["", "--autotune"],
 }
 
 # These groups are options of the program, which the compiler does not get.
-OF_THE_PROGRAM = ["samples"]
+OF_THE_PROGRAM = ["samples", "engines"]
 
 # What a plan file holds. With --plan, these groups are given to the command that
 # writes the file, and not to the one that reads it.
@@ -298,7 +299,7 @@ FIXED_ROWS = [
     # The checker must not take the mean over the classes for the loss.
     ("model: cnn", "--label-smoothing", "gossip$", "--frozen-type bf16"),
     # A replica's gradients of batch norm count by its samples.
-    ("model: cnn", "gossip$", "d=2", "micro-batch 2", "--target cuda"),
+    ("model: cnn", "gossip$", "d=2", "micro-batch 2", "cuda$", "--autotune"),
     # So does all that a model's own loss computes from sums over the batch.
     ("model: own", "output:means", "gossip$", "d=2"),
     ("model: own", "gossip$", "d=2", "micro-batch 2"),

@@ -55,17 +55,17 @@ def train(flags):
     return metric("loss")
 
 
-def train_and_resume(target, samples):
+def train_and_resume(target, run_flags):
     """Returns the losses. No pause, check or CUDA graph may change a bit."""
     on, off = ("--graphs on", "--graphs off") if target == "cuda" else ("", "")
     remove("unbroken", "resumed", "state")
     losses = train(
-        f"--steps {STEPS} --save unbroken --check-replicas {on} {samples}"
+        f"--steps {STEPS} --save unbroken --check-replicas {on} {run_flags}"
     )
-    train(f"--steps {PAUSE} --checkpoint state {off} {samples}")
+    train(f"--steps {PAUSE} --checkpoint state {off} {run_flags}")
     again = train(
         f"--steps {STEPS} --checkpoint state --resume state --save resumed "
-        f"--eval --predict predicted --eval-data first {off} {samples} "
+        f"--eval --predict predicted --eval-data first {off} {run_flags} "
         "--check-kernels"
     )
     assert again == losses, f"losses {again} after a resume, else {losses}"
@@ -128,10 +128,10 @@ def write_other_forms(arrays):
             np.save(f"files/{name}/case {i}.npy", sample)
 
 
-def round_trip(model, flags, samples, toolchains):
+def round_trip(model, flags, run_flags, toolchains):
     """The current folder has model.onnx, train.src and the IR in temps.
 
-    `samples` are the program's options for another form of the data.
+    `run_flags` are the options of the program itself.
     """
     options = parse(flags)
     batch = options.batch
@@ -155,7 +155,7 @@ def round_trip(model, flags, samples, toolchains):
         train("--steps 1 --lr 0 --save start")
         start = load_file("start/parameters.safetensors")
     placement = Placement("temps", batch)
-    reference = Reference(model, options, placement, start, ".py" in samples)
+    reference = Reference(model, options, placement, start, ".py" in run_flags)
     expected = [
         reference.step(
             number, {name: x[rows] for name, x in inputs.items()}, labels[rows]
@@ -164,7 +164,7 @@ def round_trip(model, flags, samples, toolchains):
     ]
     types = {options.precision, options.comm_precision, options.state_type}
     tolerance = EXACT if types == {"fp32"} else ROUNDED
-    losses = train_and_resume(options.target, samples)
+    losses = train_and_resume(options.target, run_flags)
     expect_near(losses, expected, tolerance / 10, f"{losses} for {expected}")
 
     first = {name: x[:batch] for name, x in inputs.items()}

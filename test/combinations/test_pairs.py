@@ -219,7 +219,7 @@ def check_model(name, seed, most_trained, most_compared):
                 round_trip(
                     subject.model,
                     subject.flags(row),
-                    row["samples"],
+                    " ".join(row[group] for group in OF_THE_PROGRAM),
                     toolchains,
                 )
             except (AssertionError, RuntimeError) as error:

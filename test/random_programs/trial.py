@@ -106,6 +106,8 @@ class Trial:
         if not self.case.cuda:
             thread = "on" if self.case.seed % 2 else "off"
             flags += "--threads", 1, "--comm-thread", thread
+        elif self.case.seed % 2:
+            flags += ("--autotune",)
         self.call(
             "./train",
             "--data",
