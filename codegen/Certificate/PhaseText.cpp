@@ -363,8 +363,10 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
     os << "]";
   };
   auto loss = module->getAttrOfType<StringAttr>(kLossAttr);
-  bool isMeanStep = spmd::phaseOf(function) == spmd::Phase::step && loss &&
-                    isMeanOfAllTerms(loss.getValue());
+  bool isMeanStep =
+      spmd::phaseOf(function) == spmd::Phase::step && loss &&
+      isMeanOfAllTerms(loss.getValue()) &&
+      (isCrossEntropy(loss) || !launch.getKernel().contains("cross_entropy"));
   LaunchFacts facts = certificate::factsOf(launch, grid, isMeanStep);
   os << "{\"launch\":" << quoted(launch.getKernel()) << layerText(launch)
      << ",\"stream\":\"" << stringifyStream(launch.getStream()) << "\"";

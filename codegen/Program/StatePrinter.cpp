@@ -94,6 +94,7 @@ void printStateDict(raw_ostream &os, ModuleOp module,
     printStoredForms(os, variable);
   }
   printNames(os, "p.lostBuffers", module, nn::kLostBuffersAttr);
+  printNames(os, "p.assumptions", module, nn::kAssumptionsAttr);
 }
 
 void printSettings(raw_ostream &os, const Schedule &schedule) {

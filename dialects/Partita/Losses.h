@@ -18,6 +18,11 @@ inline bool isMeanOfAllTerms(llvm::StringRef loss) {
   return !loss.starts_with("output:") && loss != "dpo";
 }
 
+/// False if each cross-entropy of the step is a part of the model itself.
+inline bool isCrossEntropy(llvm::StringRef loss) {
+  return loss == "cross_entropy" || loss == "causal_lm";
+}
+
 } // namespace partita
 
 #endif // PARTITA_DIALECTS_PARTITA_LOSSES_H

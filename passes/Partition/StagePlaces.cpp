@@ -63,6 +63,9 @@ void StagePlaces::placeByOperands(Operation *op) {
   // What changes a variable or a sum must run once, whatever it depends on.
   if (!stage && isa<nn::AccumulateOp, nn::AssignOp>(op))
     stage = pipeline.getNumStages() - 1;
+  // So must the check of an assumption, which nothing would ask for.
+  if (!stage && isa<nn::NoteViolationOp>(op))
+    stage = 0;
   if (!stage) {
     repeated.insert(op);
     return;

@@ -282,6 +282,8 @@ private:
 
 Fusion fuseAttention(SoftmaxOp softmax, StaticValues &values,
                      const BatchFactors &batches, bool takesTerms) {
+  if (shapeOf(softmax).size() < 2)
+    return {};
   AttentionPattern pattern(softmax, values, takesTerms);
   if (!pattern.matchScores())
     return {};

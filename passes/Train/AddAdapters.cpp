@@ -365,6 +365,19 @@ private:
     return weights;
   }
 
+  /// Only a rule that matches nothing else asks for the tower.
+  void spareVisionTower(SmallVectorImpl<VariableOp> &weights) {
+    auto settings =
+        getOperation()->getAttrOfType<DictionaryAttr>(kSettingsAttr);
+    auto tower = settings ? settings.getAs<StringAttr>(kVisionTowerSetting)
+                          : StringAttr();
+    auto isOfTower = [&](VariableOp weight) {
+      return weight.getSymName().starts_with(tower.str() + ".");
+    };
+    if (tower && !llvm::all_of(weights, isOfTower))
+      llvm::erase_if(weights, isOfTower);
+  }
+
   /// True if `pattern` names a table by the output head that is tied to it.
   static bool namesHead(StringRef pattern, VariableOp weight,
                         ArrayRef<ReadOp> reads) {
@@ -448,6 +461,7 @@ private:
     SmallVector<VariableOp> weights = select(rule.pattern, parameters);
     if (weights.empty())
       return failure();
+    spareVisionTower(weights);
     if (llvm::all_of(weights, [](VariableOp each) {
           return each.getRole() == Role::parameter && belongsToHead(each);
         })) {

@@ -15,6 +15,7 @@
 #include "mlir/Analysis/SliceAnalysis.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Simplify/Rewrites.h"
+#include "passes/Train/Assumptions.h"
 #include "passes/Train/EvalResults.h"
 #include "passes/Train/Modes.h"
 #include "passes/Train/Passes.h"
@@ -133,6 +134,8 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
     buildEval(clone(builder, forward, "eval"), perSample);
     finishPredict(clone(builder, forward, "predict"));
     forward.erase();
+    if (failed(lowerAssumptions(module)))
+      return signalPassFailure();
     module->setAttr(kLossAttr, builder.getStringAttr(loss));
   }
 

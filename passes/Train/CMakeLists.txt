@@ -1,6 +1,7 @@
 partita_add_passes(Train
   AddAdapters.cpp
   AppendLoss.cpp
+  Assumptions.cpp
   BalanceExperts.cpp
   BuildGradients.cpp
   ChooseStorage.cpp

@@ -322,6 +322,8 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     For a segmentation `@eval` also counts, by sample and class, the positions
     that are predicted, actual and both (`classes:...`).
 
+    Each nn.assume becomes an nn.note_violation of the samples that break it.
+
     Needs: a module after import.
 
     Holds afterwards: `@step`, `@eval` and `@predict`; no `@forward`. Results

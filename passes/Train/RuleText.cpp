@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Train/RuleText.h"
+#include "dialects/Partita/Losses.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
@@ -57,8 +58,6 @@ bool isLossName(StringRef loss) {
          loss.starts_with("output:");
 }
 
-bool takesClassLabels(StringRef loss) {
-  return loss == "cross_entropy" || loss == "causal_lm";
-}
+bool takesClassLabels(StringRef loss) { return isCrossEntropy(loss); }
 
 } // namespace partita

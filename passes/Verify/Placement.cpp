@@ -126,7 +126,8 @@ void PlacementCheck::visit(Operation *op) {
   for (auto [result, placement] : llvm::zip(op->getResults(), found.results))
     place(op, result, placement);
   auto grad = dyn_cast<nn::CrossEntropyGradOp>(op);
-  if (grad && isMeanLossStep())
+  if (grad && isMeanLossStep() &&
+      isCrossEntropy(module->getAttrOfType<StringAttr>(kLossAttr)))
     checkLossScale(op, grad.getScale().convertToDouble(),
                    operands[1].whole.getNumElements());
   steps.push_back(std::move(found.step));

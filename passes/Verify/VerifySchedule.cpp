@@ -72,11 +72,27 @@ LogicalResult verifyClipping(func::FuncOp function) {
   return success();
 }
 
+/// Nothing reads the result of a check, so a pass could lose it unnoticed.
+LogicalResult verifyAssumptionsChecked(ModuleOp module) {
+  auto messages = module->getAttrOfType<ArrayAttr>(nn::kAssumptionsAttr);
+  if (!messages)
+    return success();
+  llvm::DenseSet<Attribute> checked;
+  module.walk([&](spmd::LaunchOp launch) {
+    if (launch.getKernel() == "nn.note_violation" && launch.getParamsAttr())
+      checked.insert(launch.getParamsAttr().get("assumption"));
+  });
+  for (auto [index, message] : llvm::enumerate(messages))
+    if (!checked.contains(Builder(module).getI64IntegerAttr(int64_t(index))))
+      return emitScheduleError(module) << "no rank checks " << message;
+  return success();
+}
+
 struct VerifySchedulePass
     : partita::impl::VerifyScheduleBase<VerifySchedulePass> {
   void runOnOperation() override {
     ModuleOp module = getOperation();
-    bool failedAny = false;
+    bool failedAny = failed(verifyAssumptionsChecked(module));
     std::map<StringRef, SmallVector<func::FuncOp>> functionsOfPhase;
     for (auto function : module.getOps<func::FuncOp>()) {
       spmd::ClassOp classOp = spmd::classOf(function);

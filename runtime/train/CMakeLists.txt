@@ -6,6 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeTrain
+  AssumptionGuard.cpp
   Balance.cpp
   BestMetric.cpp
   BucketMembers.cpp

@@ -259,6 +259,7 @@ std::string Checkpointing::onFault(const Fault &fault, const Replay &replay) {
   if (state.step != fault.step - 1) {
     run.steps->dropLoader();
     run.guard.reset();
+    run.assumptions.reset();
     {
       RankLog::Doing doing(run.log, Activity::files);
       saver->restore(run.rank);

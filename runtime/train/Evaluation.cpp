@@ -33,7 +33,14 @@ public:
       return;
     run.steps->dropLoader();
     run.progress->finish();
-    run.withModel([this] { evaluate(); });
+    run.withModel([this] {
+      try {
+        evaluate();
+      } catch (const BrokenAssumption &error) {
+        // As a fault of the next step, it ends the run with this step saved.
+        run.fault.note(state.step + 1, Fault::assumption, error.what());
+      }
+    });
   }
 
   void onTrainEnd() override {

@@ -33,6 +33,7 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
     return (index * batch + place) % samples;
   };
   std::unique_ptr<Loader> loader = run.steps->makeLoader(data, batches, idOf);
+  std::string broken;
   for (std::int64_t index = 0; index < batches && !run.signal; ++index) {
     if (loader)
       run.steps->takeInputs(*loader);
@@ -47,9 +48,24 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
     rank.stepIndex = step;
     rank.firstSample = 0;
     run.steps->finishStreams();
+    if (auto note = run.assumptions.read();
+        note != Violation::kNoNote && broken.empty())
+      broken = run.assumptions.describe(
+          Violation::decode(note), data,
+          [&](std::int64_t place) {
+            return idOf(index, place - sample % period);
+          },
+          "in eval mode");
     visit(std::min(batch, samples - index * batch));
     if ((index + 1) % perMeeting != 0 && index + 1 < batches)
       continue;
+    if (!program.assumptions.empty())
+      run.waitFor(Activity::ranks,
+                  [&] { broken = agreeOnText(run.world, broken); });
+    if (!broken.empty()) {
+      run.assumptions.reset();
+      throw BrokenAssumption(broken);
+    }
     if (meet)
       meet();
     run.agree();

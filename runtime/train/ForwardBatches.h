@@ -12,6 +12,12 @@
 
 namespace partita {
 
+/// A sample of `forEachBatch` has broken an assumption of the model.
+class BrokenAssumption : public AgreedError {
+public:
+  using AgreedError::AgreedError;
+};
+
 /// Returns the most batches between two meetings of all ranks. The stages of a
 /// pipeline work on different batches only between meetings.
 std::int64_t batchesPerMeeting(const Program &program);

@@ -191,9 +191,10 @@ void Logging::onLog(const StepFigures &figures) {
 std::string Logging::onFault(const Fault &fault, const Replay &) {
   run.progress->finish();
   // The line of a step that overflowed shows it; one without data says nothing.
+  bool isVoid = !fault.texts[Fault::file].empty() ||
+                !fault.texts[Fault::assumption].empty();
   if (run.isFirst())
-    run.metrics->rewind(fault.texts[Fault::file].empty() ? fault.step
-                                                         : fault.step - 1);
+    run.metrics->rewind(isVoid ? fault.step - 1 : fault.step);
   return "";
 }
 

@@ -10,6 +10,7 @@
 
 #include "data/Labels.h"
 #include "device/stream/HostArena.h"
+#include "train/AssumptionGuard.h"
 #include "train/GradientGuard.h"
 #include "train/Job.h"
 #include "train/RankParts.h"
@@ -72,6 +73,7 @@ struct RankContext {
   Rank::Parts parts;
   Rank rank;
   GradientGuard guard;
+  AssumptionGuard assumptions{program, rank};
   const std::unique_ptr<SyncMethod> sync;
   std::unique_ptr<StepRunner> steps;
   /// This is null unless a step may be issued before the last one is done.

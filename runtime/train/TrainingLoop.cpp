@@ -47,6 +47,7 @@ private:
   /// Does the same, and ends the run if there is a fault.
   void settle();
   void noteGradient(const std::optional<BadGradient> &bad);
+  void noteViolation(unsigned long long note);
 
   RankContext &run;
   const Callbacks &callbacks;
@@ -165,6 +166,8 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
     return;
   std::vector<DeviceRange> ranges = {
       {rank.badGradientNote, sizeof(*rank.badGradientNote)}};
+  if (rank.violationNote)
+    ranges.push_back({rank.violationNote, sizeof(*rank.violationNote)});
   for (const Number &number : numbers)
     ranges.push_back(
         {rank.arena + number.tensor.offsets[rank.rankClass], sizeof(float)});
@@ -219,16 +222,20 @@ void TrainingLoop::issueStep() {
 void TrainingLoop::awaitStep(StepResult &result) {
   if (run.readback) {
     RankLog::Doing doing(run.log, Activity::device);
-    unsigned long long note = 0;
+    unsigned long long note = 0, violation = Violation::kNoNote;
     std::vector<void *> places = {&note};
+    if (rank.violationNote)
+      places.push_back(&violation);
     for (const Number &number : numbers)
       places.push_back(&(result.*number.member));
     run.readback->collect(places);
+    noteViolation(violation);
     return noteGradient(run.guard.decode(note));
   }
   run.steps->awaitStep();
   for (const Number &number : numbers)
     result.*number.member = run.numberOf(number.tensor);
+  noteViolation(run.assumptions.read());
   noteGradient(run.guard.first());
 }
 
@@ -263,6 +270,19 @@ void TrainingLoop::weighLabels() {
                static_cast<long long>(rank.stepIndex));
 }
 
+void TrainingLoop::noteViolation(unsigned long long note) {
+  if (note == Violation::kNoNote)
+    return;
+  Violation violation = Violation::decode(note);
+  auto idAt = [&](std::int64_t place) {
+    return plan.sampleAfter(violation.step - 1, place);
+  };
+  run.fault.note(
+      violation.step, Fault::assumption,
+      run.assumptions.describe(violation, run.job.training, idAt,
+                               "at step " + std::to_string(violation.step)));
+}
+
 void TrainingLoop::noteGradient(const std::optional<BadGradient> &bad) {
   if (bad)
     run.fault.note(bad->step, Fault::gradient, bad->tensor);
@@ -288,9 +308,11 @@ void TrainingLoop::stopAllRanks() {
 
 static std::string describeFault(const Fault &fault, const StepPlan &plan,
                                  double lr) {
-  const auto &[file, loss, gradient] = fault.texts;
+  const auto &[file, assumption, loss, gradient] = fault.texts;
   if (!file.empty())
     return file;
+  if (!assumption.empty())
+    return assumption;
   std::ostringstream text;
   std::string where =
       " at step " + std::to_string(fault.step) + " (epoch " +

@@ -36,8 +36,9 @@ std::string concatenateTexts(World &world, const std::string &mine);
 
 /// The reason why a step must not count.
 struct Fault {
-  /// A file that cannot be read or written explains the other two kinds.
-  enum Kind { file, loss, gradient };
+  /// A file that cannot be read or written explains the other kinds, and a
+  /// broken assumption the last two.
+  enum Kind { file, assumption, loss, gradient };
 
   /// Keeps what was noted first about the earliest step.
   void note(std::int64_t at, Kind kind, const std::string &text);
@@ -45,8 +46,8 @@ struct Fault {
   explicit operator bool() const { return step != INT64_MAX; }
 
   std::int64_t step = INT64_MAX;
-  /// By kind, these are the error, the loss in words, and the gradient's name.
-  std::array<std::string, 3> texts;
+  /// By kind, these are two errors, the loss in words, and the gradient's name.
+  std::array<std::string, 4> texts;
 };
 
 /// Why a rank asks all ranks to stop between two steps. The last one wins.

@@ -71,6 +71,8 @@ constexpr auto kSignedCodesAttr =
 constexpr auto kModelAttr = NNDialect::ModelAttrHelper::getNameStr();
 constexpr auto kOpsetAttr = NNDialect::OpsetAttrHelper::getNameStr();
 constexpr auto kProducerAttr = NNDialect::ProducerAttrHelper::getNameStr();
+constexpr auto kAssumptionsAttr =
+    NNDialect::AssumptionsAttrHelper::getNameStr();
 constexpr auto kLostBuffersAttr =
     NNDialect::LostBuffersAttrHelper::getNameStr();
 constexpr auto kFloat32NodesAttr =

@@ -97,6 +97,8 @@ def NN_Dialect : DialectWith<"nn", [
   Discardable<"model", StringKind, "module", "The name of the model.">,
   Discardable<"opset", IntegerKind, "module", "The ONNX opset of its file.">,
   Discardable<"producer", StringKind, "module", "The exporter of its file.">,
+  Discardable<"assumptions", ListKind, "module",
+      "The messages of its assumptions, which nn.note_violation refers to.">,
   Discardable<"lost_buffers", ListKind, "module",
       "The buffers that the exporter has folded away.">,
   Discardable<"float32_nodes", ListKind, "module",

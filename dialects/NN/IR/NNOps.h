@@ -63,6 +63,13 @@ llvm::LogicalResult inferWithProperties(
 
 } // namespace partita::nn
 
+namespace partita::nn {
+/// The notes that a step leaves for the host. No operation reads them.
+struct Faults : mlir::SideEffects::Resource::Base<Faults> {
+  llvm::StringRef getName() final { return "Faults"; }
+};
+} // namespace partita::nn
+
 #define GET_OP_CLASSES
 #include "dialects/NN/IR/NNOps.h.inc"
 

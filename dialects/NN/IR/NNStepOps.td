@@ -10,6 +10,8 @@
 
 include "NNBase.td"
 
+def NN_Faults : Resource<"::partita::nn::Faults">;
+
 def NN_IsTrainingOp : NN_Op<"is_training", [Pure]> {
   let summary = "true in the training step, false in evaluation";
   let description = [{
@@ -20,6 +22,40 @@ def NN_IsTrainingOp : NN_Op<"is_training", [Pure]> {
   }];
   let results = (outs 0DTensorOf<[I1]>:$y);
   let assemblyFormat = "attr-dict `:` type($y)";
+}
+
+def NN_AssumeOp : NN_Op<"assume", [MemoryEffects<[MemWrite<NN_Faults>]>]> {
+  let summary = "a condition on which the graph relies";
+  let description = [{
+    The model's code has looked at values, and the graph has only the path that
+    it took for an example. It is right where all elements of `condition` are
+    true. `partita-append-loss` turns this into an nn.note_violation.
+
+        nn.assume %finite, "that the features are finite" : tensor<8x16xi1>
+  }];
+  let arguments = (ins StaticShapeTensorOf<[I1]>:$condition, StrAttr:$message);
+  let assemblyFormat = "$condition `,` $message attr-dict `:` type($condition)";
+}
+
+def NN_NoteViolationOp : NN_Op<"note_violation", [
+    MemoryEffects<[MemWrite<NN_Faults>]>, SameOperandsAndResultType,
+    PartitionableMethods]> {
+  let summary = "ends the run if a sample has broken an assumption";
+  let description = [{
+    An element of `samples` is the place in the batch of a sample that breaks
+    entry `assumption` of the module's `nn.assumptions`. It is -1 if the batch
+    breaks it as a whole, and -2 if it holds. Each rank notes the first in its
+    device's memory, which the host reads along with the loss.
+
+    The result is the operand. It gives the operation a layout, so that it is
+    planned like any other.
+
+        %y = nn.note_violation %samples {assumption = 0 : i64} : tensor<8xi64>
+  }];
+  let arguments = (ins StaticShapeTensorOf<[I64]>:$samples,
+    ConfinedAttr<I64Attr, [IntNonNegative, IntMaxValue<2047>]>:$assumption);
+  let results = (outs StaticShapeTensorOf<[I64]>:$y);
+  let assemblyFormat = "$samples attr-dict `:` type($samples)";
 }
 
 def NN_IncomingGradientOp : NN_TensorOp<"incoming_gradient", [

@@ -35,6 +35,9 @@ inline bool holdsFourBitCodes(FileAttr file) {
   return file.getElement() && file.getElement().isInteger(4);
 }
 
+/// This setting of a module names its vision tower, which is frozen by default.
+inline constexpr llvm::StringLiteral kVisionTowerSetting = "vision-tower";
+
 } // namespace partita::nn
 
 #endif // PARTITA_DIALECTS_NN_IR_PRETRAINED_H

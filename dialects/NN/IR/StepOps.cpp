@@ -16,6 +16,10 @@ bool AssignOp::isOfModel() {
   return variable && variable->hasAttr(kWrittenAttr);
 }
 
+IterationSpace NoteViolationOp::getIterationSpace() {
+  return pointwiseSpace(getOperation());
+}
+
 IterationSpace IncomingGradientOp::getIterationSpace() {
   return pointwiseSpace(getOperation());
 }

@@ -176,6 +176,18 @@ llvm::LogicalResult buildSequenceMap(NodeContext &c);
 llvm::LogicalResult buildCumulative(NodeContext &c);
 llvm::LogicalResult buildLogCumSumExp(NodeContext &c);
 
+// Alignment.cpp
+llvm::LogicalResult buildCtcAlpha(NodeContext &c);
+llvm::LogicalResult buildLinearAssignment(NodeContext &c);
+
+// Selections.cpp
+llvm::LogicalResult buildNonZero(NodeContext &c);
+/// True if the size of an input, or of the result, follows from a mask.
+bool worksOnSelection(NodeContext &c);
+/// Builds such a node, whose usual builder is `build`.
+llvm::LogicalResult
+buildOnSelection(NodeContext &c, llvm::LogicalResult (*build)(NodeContext &));
+
 // Einsum.cpp.
 llvm::LogicalResult buildEinsum(NodeContext &c);
 
@@ -222,6 +234,7 @@ llvm::LogicalResult buildOwnLinearAttention(NodeContext &c);
 llvm::LogicalResult buildOwnCausalConv(NodeContext &c);
 
 // UserStep.cpp.
+llvm::LogicalResult buildAssume(NodeContext &c);
 llvm::LogicalResult buildIsTraining(NodeContext &c);
 llvm::LogicalResult buildIncomingGradient(NodeContext &c);
 llvm::LogicalResult buildCustomGradient(NodeContext &c);

@@ -8,6 +8,7 @@ target_link_libraries(PartitaOnnxProto PUBLIC protobuf::libprotobuf-lite)
 target_compile_options(PartitaOnnxProto PRIVATE -w)
 
 partita_add_library(PartitaNNImport
+  Alignment.cpp
   ApplyRestoration.cpp
   Attention.cpp
   ClassicalMl.cpp
@@ -64,6 +65,7 @@ partita_add_library(PartitaNNImport
   RestoreSharing.cpp
   RestoreTorchScript.cpp
   RestoreTrainingMode.cpp
+  Selections.cpp
   Sequences.cpp
   Slicing.cpp
   StandardNode.cpp

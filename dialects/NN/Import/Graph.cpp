@@ -383,7 +383,8 @@ void Graph::dropUnneeded() {
   }
   std::vector<GraphNode> kept;
   for (const GraphNode &node : llvm::reverse(nodes)) {
-    if (llvm::none_of(node.proto->output(), [&](const std::string &output) {
+    if (operatorName(*node.proto) != "partita::Assume" &&
+        llvm::none_of(node.proto->output(), [&](const std::string &output) {
           return needed.contains(output);
         }))
       continue;

@@ -14,6 +14,7 @@
 #include "dialects/NN/Import/Importer.h"
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/OperatorTable.h"
 #include "dialects/NN/Import/TorchMetadata.h"
@@ -157,6 +158,13 @@ Value Importer::readVariable(StringRef symbol, RankedTensorType type,
 }
 
 Value Importer::materialize(OnnxValue &value, Purpose purpose, Location loc) {
+  if (value.kind == ValueKind::selection) {
+    reporter.error("the shape of " + quote(value.name) + " from " +
+                   value.origin +
+                   " depends on the data, through NonZero; "
+                   "choose an output before it with --output");
+    return Value();
+  }
   if (value.kind != ValueKind::tensor) {
     reporter.error(quote(value.name) + " from " + value.origin +
                    " is a sequence or an empty optional value, expected a "
@@ -209,14 +217,18 @@ void Importer::importNode(const GraphNode &node) {
       return;
   }
   const Operator *op = findOperator(operatorName(*node.proto), node.opset);
-  if (!takesSequences(op->name))
+  bool selects = worksOnSelection(context);
+  if (!takesSequences(op->name) && !selects)
     for (unsigned i = 0, e = context.numInputs(); i < e; ++i)
       if (context.has(i) && failed(context.requireKind(i, ValueKind::tensor)))
         return;
-  bool built = succeeded(op->build(context)) && !context.hasFailed();
+  bool built = succeeded(selects ? buildOnSelection(context, op->build)
+                                 : op->build(context)) &&
+               !context.hasFailed();
   if (!built)
     return;
-  restoreGradientStops(context);
+  if (!selects)
+    restoreGradientStops(context);
   if (std::string name = context.unreadAttribute(); !name.empty()) {
     (void)context.error("unknown attribute " + quote(name));
     return;
@@ -293,6 +305,11 @@ void Importer::writeFindings() {
                      "partita_torch.export keeps draws such as stochastic "
                      "depth to training (" +
                      listNames(llvm::to_vector(randomNodes)) + ")");
+  llvm::StringSet<> assumed;
+  for (AssumeOp each : function.getOps<AssumeOp>())
+    if (assumed.insert(each.getMessage()).second)
+      reporter.finding("the model assumes " + each.getMessage() +
+                       "; the program checks that for every batch");
   std::vector<std::string> losses = file.restoration.omissions;
   if (std::string text = file.restoration.describeLosses(); !text.empty())
     losses.push_back(text);

@@ -159,6 +159,8 @@ public:
   /// Results that are updates of running statistics; they are not computed by
   /// the forward function.
   llvm::StringSet<> statisticResults;
+  /// This is set once a NonZero node has been met.
+  bool hasSelections = false;
 
 private:
   /// A subgraph and the values that it defines.

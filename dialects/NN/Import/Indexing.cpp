@@ -152,6 +152,9 @@ LogicalResult buildGatherElements(NodeContext &c) {
 
 LogicalResult buildScatterND(NodeContext &c) {
   std::string reduction = readReduction(c);
+  // PyTorch assigns to a slice in this way, even to an empty one.
+  if (productOf(c.shape(0)) == 0 && productOf(c.shape(2)) == 0)
+    return buildIdentity(c);
   std::optional<Shape> shape = slicesShape(c, /*batchDims=*/0);
   if (!shape || failed(c.requireLike(2, *shape)))
     return failure();

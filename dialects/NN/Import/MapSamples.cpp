@@ -299,6 +299,10 @@ bool SampleMapper::differsBySample(Operation *op) const {
 }
 
 void SampleMapper::map(Operation *op) {
+  if (auto assume = dyn_cast<AssumeOp>(op)) {
+    Value holds = assume.getCondition();
+    return op->setOperand(0, ofAll(holds, usual(shapeOf(holds))));
+  }
   // Kernels take tensors of a bounded rank.
   constexpr size_t kMostDimensions = 6;
   ArrayRef<int64_t> shape = shapeOf(op->getResult(0));

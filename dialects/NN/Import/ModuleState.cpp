@@ -135,6 +135,9 @@ static void recordPretrained(const onnx::ModelProto &model, ModuleOp module) {
   if (StringRef keys = metadataOf(model, "partita.checkpoint_keys");
       !keys.empty())
     module->setAttr(kCheckpointKeysAttr, builder.getStringAttr(keys));
+  if (StringRef tower = metadataOf(model, "partita.vision_tower");
+      !tower.empty())
+    addSetting(module, kVisionTowerSetting, tower);
   Json head;
   if (parseJson(metadataOf(model, "partita.head"), head))
     return;

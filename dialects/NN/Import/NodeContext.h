@@ -47,7 +47,22 @@ enum class Purpose {
 constexpr size_t kTripLimit = 16384;
 
 /// `nothing` is an empty optional value.
-enum class ValueKind { tensor, sequence, nothing };
+enum class ValueKind { tensor, sequence, nothing, selection };
+
+/// What a value is whose size follows from a mask.
+enum class Selected {
+  /// The result of NonZero, and its transpose.
+  coordinates,
+  tuples,
+  /// A shape, or a number that is computed from one.
+  size,
+  /// x[mask], which is held as all of x.
+  rows,
+  /// A tensor that is broadcast to as many rows as a mask selects.
+  repeated,
+  /// As many of a vector's first elements as a mask selects.
+  prefix
+};
 
 struct OnnxValue;
 using OnnxValues = std::vector<std::shared_ptr<OnnxValue>>;
@@ -71,6 +86,10 @@ struct OnnxValue {
   ValueKind kind = ValueKind::tensor;
   /// Of a sequence.
   OnnxValues elements;
+  /// These describe a selection, whose `value` is what it selects from.
+  Selected selected = Selected::rows;
+  mlir::Value mask;
+  bool isFlattened = false;
 };
 
 /// One node under import. Getters report what is wrong and return something
@@ -129,6 +148,7 @@ public:
   std::optional<double> fixedNumber(unsigned index);
   /// "input 'x' of shape 2x3 from node 'y' (Conv)".
   std::string describe(unsigned index) const;
+  OnnxValue &input(unsigned index) const;
 
   //===--- Attributes -----------------------------------------------------===//
 
@@ -229,7 +249,6 @@ private:
   const ::onnx::AttributeProto *find(llvm::StringRef name);
   const ::onnx::AttributeProto *
   findTyped(llvm::StringRef name, ::onnx::AttributeProto::AttributeType type);
-  OnnxValue &input(unsigned index) const;
 
   Importer &importer;
   llvm::StringSet<> readAttributes;

@@ -84,6 +84,9 @@ constexpr Operator kOperators[] = {
     {"partita::GatedDeltaRule", 1, 1, 5, 5, 1, buildOwnLinearAttention},
     {"partita::CausalConv", 1, 1, 2, 2, 1, buildOwnCausalConv},
     {"partita::PackedCausalConv", 1, 1, 3, 3, 1, buildOwnCausalConv},
+    {"partita::CtcAlpha", 1, 1, 2, 2, 1, buildCtcAlpha},
+    {"partita::LinearAssignment", 1, 1, 1, 1, 1, buildLinearAssignment},
+    {"partita::Assume", 1, 1, 1, 1, 1, buildAssume},
     {"partita::IsTraining", 1, 1, 0, 0, 1, buildIsTraining},
     {"partita::IncomingGradient", 1, 1, 1, 1, 1, buildIncomingGradient},
     {"partita::CustomGradient", 1, 1, 2, kVariadic, kVariadic,
@@ -232,6 +235,7 @@ constexpr Operator kOperators[] = {
     // Indexing
     {"GatherElements", 11, kNow, 2, 2, 1, buildGatherElements},
     {"GatherND", 11, kNow, 2, 2, 1, buildGatherND},
+    {"NonZero", 9, kNow, 1, 1, 1, buildNonZero, "in selections by a mask"},
     {"Scatter", 9, 10, 3, 3, 1, buildScatterElements},
     {"ScatterElements", 11, kNow, 3, 3, 1, buildScatterElements},
     {"ScatterND", 11, kNow, 3, 3, 1, buildScatterND},
@@ -405,7 +409,7 @@ StringRef adviceFor(StringRef name) {
     return "it lacks the stored integers and scales that onnxruntime's "
            "quantizers give it";
   return StringSwitch<StringRef>(name)
-      .Cases("NonMaxSuppression", "NonZero", "Unique", "Compress",
+      .Cases("NonMaxSuppression", "Unique", "Compress",
              "the shape of its result depends on the data")
       .StartsWith("ai.onnx.ml::Tree", "decision trees have no gradient")
       .StartsWith("com.microsoft.nchwc",

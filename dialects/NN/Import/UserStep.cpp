@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
 
 using namespace llvm;
@@ -22,6 +23,32 @@ namespace partita::nn::importer {
 constexpr StringLiteral kNeedsTrueBatch =
     "cannot be extended from the file's batch of 1 to another; export the "
     "model with a dynamic batch, or with that of the training";
+
+LogicalResult buildAssume(NodeContext &c) {
+  std::string message =
+      c.stringAttribute("message", "that " + c.describe(0) + " is true");
+  std::string mode = c.choiceAttribute("mode", {"both", "training", "eval"});
+  if (!c.elementType(0).isInteger(1))
+    return c.error(c.describe(0) + " is no boolean tensor");
+  Expr holds = Expr::input(c, 0);
+  if (std::optional<Constant> known = holds.known()) {
+    auto values = cast<DenseElementsAttr>(known->toAttribute());
+    if (is_contained(values.getValues<bool>(), false))
+      return c.error("the model assumes " + message +
+                     ", which does not hold here; train with the sizes of its "
+                     "example, or export it again");
+  } else {
+    if (mode != "both") {
+      Expr always = Expr::full(c, holds.shape(), holds.type(), 1);
+      Expr trains(
+          c, c.create<IsTrainingOp>(RankedTensorType::get({}, holds.type())));
+      holds = mode == "eval" ? always.where(trains, holds)
+                             : holds.where(trains, always);
+    }
+    c.builder.create<AssumeOp>(c.loc, holds.value(), message);
+  }
+  return c.wants(0) ? buildIdentity(c) : success();
+}
 
 LogicalResult buildIsTraining(NodeContext &c) {
   c.set(0, c.create<IsTrainingOp>(

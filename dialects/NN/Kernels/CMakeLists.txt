@@ -1,4 +1,5 @@
 partita_add_library(PartitaNNKernels
+  AlignmentKernels.cpp
   ExpertKernels.cpp
   FusedLayerKernels.cpp
   GroupNormKernels.cpp

@@ -131,7 +131,7 @@ static llvm::StringMap<KernelDefinition> allKernels() {
   for (const auto &family :
        {layerKernels(), expertKernels(), fusedLayerKernels(),
         groupNormKernels(), linearAttentionKernels(), recurrentKernels(),
-        tensorKernels()})
+        alignmentKernels(), tensorKernels()})
     for (const KernelDefinition &kernel : family)
       all[kernel.name] = kernel;
   auto add = [&](ArrayRef<StringRef> names, const KernelCost &cost,
@@ -161,8 +161,9 @@ static llvm::StringMap<KernelDefinition> allKernels() {
   add({"spmd.unpack"}, {memoryBound().flops, memoryFeatures, unpackBytes});
   // Declarations and views.
   auto zero = [](const LaunchShape &) { return 0.0; };
-  add({"nn.custom_gradient", "nn.incoming_gradient", "nn.is_training",
-       "nn.read", "nn.reshape", "nn.stop_gradient", "nn.variable", "nn.yield"},
+  add({"nn.assume", "nn.custom_gradient", "nn.incoming_gradient",
+       "nn.is_training", "nn.read", "nn.reshape", "nn.stop_gradient",
+       "nn.variable", "nn.yield"},
       {zero, memoryFeatures, zero});
   return all;
 }

@@ -155,6 +155,7 @@ std::vector<KernelDefinition> fusedLayerKernels();
 std::vector<KernelDefinition> groupNormKernels();
 std::vector<KernelDefinition> linearAttentionKernels();
 std::vector<KernelDefinition> recurrentKernels();
+std::vector<KernelDefinition> alignmentKernels();
 std::vector<KernelDefinition> tensorKernels();
 
 /// The definition for an nn operation or a launch; null if there is none.

@@ -39,6 +39,13 @@ static void sumOfSquares(CallBuilder &c) {
   c.arguments.push_back(c.dtype(0).unless("DType::f32"));
 }
 
+static void noteViolation(CallBuilder &c) {
+  c.construct("NoteViolation", "Check",
+              {countOf(c.shape(0)), c.integer("assumption")});
+  c.arguments.push_back(Arg::runTime("rank.violationNote", /*typical=*/0));
+  c.arguments.push_back(Arg::runTime("rank.stepIndex"));
+}
+
 static void cumSum(CallBuilder &c) {
   c.alongAxis("CumSum", "CumSum", c.flag("reverse"));
 }
@@ -359,6 +366,11 @@ std::vector<KernelDefinition> tensorKernels() {
        memory,
        sumOfSquares,
        {"copies"}},
+      {"nn.note_violation",
+       unary(E::labels),
+       memory,
+       noteViolation,
+       {"assumption"}},
       {"nn.cumsum", unary(E::f32OrI64), memory, cumSum},
       {"nn.top_k", unary(E::f32OrI64), {topKFlops}, topK},
       {"nn.accumulate",

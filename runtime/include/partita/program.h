@@ -423,6 +423,8 @@ struct Program {
   /// Further results of `eval()`, whose rows are summed over the samples: the
   /// model's own metrics, and the counts of a segmentation by class.
   std::vector<Tensor> evalSums;
+  /// What the graph relies on, in words that follow "the model assumes".
+  std::vector<std::string> assumptions;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {
@@ -475,6 +477,8 @@ public:
   /// Device memory in which updates note bad gradients, or null; see
   /// partita/guard.h.
   unsigned long long *badGradientNote = nullptr;
+  /// The same for broken assumptions; see partita/assumptions.h.
+  unsigned long long *violationNote = nullptr;
   /// Where the host does not know yet whether the last step was skipped, a copy
   /// of that step's Program::unscale in device memory; else null. `updateIndex`
   /// counts that step.

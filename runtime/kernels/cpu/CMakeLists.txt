@@ -14,6 +14,7 @@ if(NOT dnnl_FOUND)
 endif()
 
 set(sources
+  Alignment.cpp
   Attention.cpp
   AttentionScores.cpp
   AvgPool.cpp
@@ -39,6 +40,7 @@ set(sources
   Movement.cpp
   NarrowConv.cpp
   Normalize.cpp
+  NoteViolation.cpp
   OneDnn.cpp
   Pad.cpp
   PatchGrad.cpp

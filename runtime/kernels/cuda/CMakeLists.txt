@@ -10,6 +10,7 @@ if(NOT PARTITA_CUDA_FOUND)
 endif()
 
 partita_add_runtime_library(PartitaKernelsCuda
+  Alignment.cu
   Attention.cu
   AttentionBlocks.cu
   AttentionMatmuls.cu
@@ -51,6 +52,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   MaxPool.cu
   Movement.cu
   Normalize.cu
+  NoteViolation.cu
   Recurrent.cu
   Reduce.cu
   Reduction.cpp

@@ -1,0 +1,39 @@
+//===- NoteViolation.cu - Notes a broken assumption -----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "../../text/Violation.h"
+#include "KernelState.h"
+#include "partita/assumptions.h"
+
+using namespace partita;
+
+static __global__ void noteViolationKernel(std::int64_t count,
+                                           const std::int64_t *samples,
+                                           std::int64_t *y,
+                                           unsigned long long *note,
+                                           unsigned long long first) {
+  for (std::int64_t i = cuda::firstIndex(); i < count;
+       i += cuda::indexStride()) {
+    y[i] = samples[i];
+    if (note && samples[i] != Violation::kNobody)
+      atomicMin(note, first + samples[i]);
+  }
+}
+
+NoteViolation::NoteViolation(Device &, std::int64_t count,
+                             std::int64_t assumption)
+    : Kernel(std::make_unique<State>()), count(count), assumption(assumption) {}
+
+void NoteViolation::operator()(Stream &stream, const std::int64_t *samples,
+                               std::int64_t *y, unsigned long long *note,
+                               std::int64_t step) const {
+  unsigned long long first = Violation{step, assumption}.encode();
+  stream.run("note_violation", [&] {
+    cuda::launch(noteViolationKernel, cuda::blocksFor(count), cuda::kThreads, 0,
+                 stream, count, samples, y, note, first);
+  });
+}
