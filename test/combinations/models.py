@@ -117,6 +117,8 @@ class OwnLoss(nn.Module):
 
     def forward(self, query, document, tags):
         hidden = self.encode(query)
+        # Every plan has to check these assumptions.
+        assert hidden.isfinite().all() and tags.max() < CLASSES
         logits = self.head(hidden)
         a, b = hidden.mean(1), self.encode(document).mean(1)
         own = torch.arange(a.shape[0])

@@ -150,7 +150,7 @@ def test_no_name_occurs_twice(path):
         (nn.Linear(3, 2), np.ones((2, 3)), "not a tensor"),
         (nn.Bilinear(1, 1, 1), [torch.ones(2, 1), torch.ones(3, 1)], "sizes"),
         (
-            Net(lambda _, x: x if x.sum() > 0 else -x),
+            Net(lambda _, x: x * float(x.sum())),
             torch.ones(2, 3),
             r"depends on a tensor's values at .*test_export.py:\d+ .*x.sum",
         ),
@@ -174,6 +174,6 @@ def test_no_name_occurs_twice(path):
 def test_a_refusal_changes_nothing(path, module, inputs, message):
     path.write_text("earlier")
     with pytest.raises(InputError, match=message):
-        export(module.eval(), inputs, path)
+        export(module.eval(), inputs, path, dynamic_batch=True)
     assert path.read_text() == "earlier" and not module.training
     assert list(path.parent.iterdir()) == [path]

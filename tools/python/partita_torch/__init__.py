@@ -9,11 +9,19 @@ from .errors import InputError
 
 if TYPE_CHECKING:
     from .exporting.exporter import export
+    from .exporting.matching import match
     from .models.pretrained import load_pretrained
     from .training.call import train
     from .workers.seeding import SeededDataset
 
-__all__ = ["InputError", "SeededDataset", "export", "load_pretrained", "train"]
+__all__ = [
+    "InputError",
+    "SeededDataset",
+    "export",
+    "load_pretrained",
+    "match",
+    "train",
+]
 
 
 def __getattr__(name: str) -> object:
@@ -21,6 +29,7 @@ def __getattr__(name: str) -> object:
     modules = {
         "export": ".exporting.exporter",
         "load_pretrained": ".models.pretrained",
+        "match": ".exporting.matching",
         "train": ".training.call",
         "SeededDataset": ".workers.seeding",
     }

@@ -18,7 +18,9 @@ _SPLITS = ("Split", "SplitToSequence")
 def keep_channels_last(graph: ir.Graph) -> None:
     """Cancels transposes that only splits and elementwise nodes separate."""
     own = {node.op_type for node in graph if node.domain == DOMAIN}
-    if own <= {"IsTraining", "IncomingGradient", "CustomGradient"}:
+    if not any(
+        x.endswith(("CausalConv", "LinearAttention", "DeltaRule")) for x in own
+    ):
         return
     # Each of these values has its transpose in the graph.
     swapped: dict[ir.Value | None, ir.Value | None] = {}

@@ -13,7 +13,20 @@ import torch
 
 _Parts = tuple[torch.Tensor, torch.Tensor]
 _PRODUCTS = ("mul", "__mul__", "__rmul__")
-_VIEWS = ("__getitem__", "expand", "reshape", "transpose", "unsqueeze", "view")
+_SPLITS = ("chunk", "split", "split_with_sizes", "unbind")
+_VIEWS = (
+    "flatten",
+    "flip",
+    "permute",
+    "repeat",
+    "squeeze",
+    "__getitem__",
+    "expand",
+    "reshape",
+    "transpose",
+    "unsqueeze",
+    "view",
+)
 
 
 class ComplexParts(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
@@ -37,6 +50,14 @@ class ComplexParts(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         if function is torch.view_as_real and (parts := self._parts(args[0])):
             return torch.stack(parts, -1)
         result = function(*args, **kwargs)
+        if (
+            getattr(function, "__name__", "") in _SPLITS
+            and args[0].is_complex()
+        ):
+            whole = self._parts_of_any(args[0])
+            real, imaginary = (function(x, *args[1:], **kwargs) for x in whole)
+            for piece, a, b in zip(result, real, imaginary, strict=True):
+                self._known[piece] = piece._version, (a, b)
         with torch._C.DisableTorchFunction():
             is_complex = torch.is_tensor(result) and result.is_complex()
         if is_complex and not result.is_inference():
@@ -49,6 +70,9 @@ class ComplexParts(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             return None
         version, parts = self._known[value]
         return parts if version == value._version else None
+
+    def _parts_of_any(self, x: torch.Tensor) -> _Parts:
+        return self._parts(x) or tuple(torch.view_as_real(x).unbind(-1))
 
     def _compute(
         self,
@@ -63,6 +87,10 @@ class ComplexParts(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         if function is torch.view_as_complex and x.dim() > 1:
             pairs = x.flatten(-2)
             return pairs[..., 0::2], pairs[..., 1::2]
+        if name in ("cat", "stack") and all(map(self._parts, x)):
+            lists = zip(*map(self._parts_of_any, x), strict=True)
+            real, imaginary = (function(p, *others, **kwargs) for p in lists)
+            return real, imaginary
         if name in _PRODUCTS and others:
             return self._product(x, others[0]) or self._product(others[0], x)
         if not (parts := self._parts(x)) or dtype != x.dtype:
@@ -70,7 +98,7 @@ class ComplexParts(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         if name in _VIEWS:
             real, imaginary = (function(p, *others, **kwargs) for p in parts)
             return real, imaginary
-        return parts if name in ("to", "contiguous") else None
+        return parts if name in ("to", "contiguous", "clone") else None
 
     def _product(self, x: Any, y: Any) -> _Parts | None:
         if not (parts := self._parts(x)):

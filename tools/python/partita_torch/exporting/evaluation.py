@@ -108,7 +108,26 @@ class _Merge:
                 outputs[place] = self._choose(outputs[place], wanted, None)
             else:
                 unlike.append(place)
+        self._merge_assumptions()
         return unlike
+
+    def _merge_assumptions(self) -> None:
+        """An assumption that only one mode makes is checked in that mode."""
+        own, others = (
+            [x.outputs[0] for x in graph if x.op_type == "Assume"]
+            for graph in (self._graph, self._other)
+        )
+        shared = {self._numbers[x] for x in own} & {
+            self._numbers[x] for x in others
+        }
+        for mode, checks in ("training", own), ("eval", others):
+            for each in checks:
+                if self._numbers[each] not in shared:
+                    node = (
+                        self._copy(each, None) if mode == "eval" else each
+                    ).producer()
+                    assert node is not None
+                    node.attributes["mode"] = ir.AttrString("mode", mode)
 
     def _intern(self, formula: Hashable) -> int:
         return self._formulas.setdefault(formula, len(self._formulas))

@@ -4,6 +4,7 @@
 
 import functools
 import os
+import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -12,11 +13,11 @@ import torch
 from ..errors import InputError
 from ..rehearsal.examples import rehearse_example
 from ..staging import staged
-from .interface import example_arguments, named_outputs
+from .interface import example_arguments, example_tensors, named_outputs
 from .modes import enter_training
 from .stored_state import leave_in_files, save
 from .tracing import Tracer, traceable
-from .translation import translate
+from .translation import Translation, insist_on_batch, translate
 
 
 def export(
@@ -27,7 +28,7 @@ def export(
     input_names: Sequence[str] | None = None,
     output_names: Sequence[str] | None = None,
     dropout: bool = True,
-    dynamic_batch: bool = True,
+    dynamic_batch: bool | None = None,
     keep_modes: bool = False,
     strict: bool = False,
     rehearse: bool = False,
@@ -48,7 +49,9 @@ def export(
             An output that is called like an input gets the suffix "_output".
         dropout: False switches off dropout, stochastic depth and all other
             random draws that the module makes only in training.
-        dynamic_batch: False fixes the batch size at the example's.
+        dynamic_batch: False fixes the batch size at the example's, and True
+            refuses a module that needs that. By default it is fixed only then,
+            with a warning.
         keep_modes: True skips `module.train()`, so that submodules in eval
             mode, such as a frozen batch norm, stay so.
         strict: True refuses what a graph cannot keep, such as NumPy's draws or
@@ -67,13 +70,31 @@ def export(
     if path.is_dir():
         raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
     select = functools.partial(named_outputs, names=output_names)
+
+    def attempt(is_dynamic: bool) -> Translation:
+        args, kwargs = example_arguments(module, inputs, is_dynamic)
+        example = functools.partial(example_tensors, inputs)
+        tracer = Tracer(module, args, kwargs, example, select, is_dynamic, {})
+        return translate(tracer, input_names or [], dropout=dropout)
+
     with staged(path.parent) as scratch:
         with traceable(module):
             if not keep_modes:
                 enter_training(module)
-            args, kwargs = example_arguments(module, inputs, dynamic_batch)
-            tracer = Tracer(module, args, kwargs, select, dynamic_batch, {})
-            result = translate(tracer, input_names or [], dropout=dropout)
+            try:
+                result = attempt(is_dynamic=dynamic_batch is not False)
+            except InputError:
+                if dynamic_batch is not None:
+                    raise
+                result = attempt(is_dynamic=False)
+                size = len(example_tensors(inputs)[0])
+                insist_on_batch(result.model, size)
+                warnings.warn(
+                    f"{module._get_name()} can be traced for one batch size only, so it is "
+                    f"exported for the example's {size}; train with --batch {size}, or "
+                    "export with an example of another size",
+                    stacklevel=2,
+                )
             result.report(strict=strict)
             result.model.metadata_props.update(metadata or {})
             if stored:

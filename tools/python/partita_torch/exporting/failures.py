@@ -24,6 +24,14 @@ _NEEDS_VALUES = (
 )
 
 
+class NoLayerDropError(Exception):
+    """A draw steers Python, and not as LayerDrop does."""
+
+
+class FixedBatchError(Exception):
+    """The step works at the example's batch size only."""
+
+
 @contextlib.contextmanager
 def explaining_trace(
     module: torch.nn.Module, args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -31,10 +39,12 @@ def explaining_trace(
     """Turns an error of torch.export into an InputError."""
     try:
         yield
-    except InputError:
+    except (InputError, NoLayerDropError):
         raise
     except Exception as error:
-        cause = _eager_failure(module, args, kwargs) or _trace_failure(error)
+        cause = _trace_failure(error)
+        if not isinstance(error, FixedBatchError):
+            cause = _eager_failure(module, args, kwargs) or cause
         raise _refusal(module, cause) from error
 
 
@@ -47,6 +57,16 @@ def explaining_translation(
         yield
     except Exception as error:
         raise _refusal(module, _translation_failure(error, program)) from error
+
+
+def steered_by_draw(module: torch.nn.Module, place: str) -> InputError:
+    remedy = "compute both sides and choose with torch.where"
+    if re.search("drop|skip", place):
+        remedy += ", or set the model's layerdrop to 0"
+    return _refusal(
+        module,
+        f"a branch depends on a random tensor's values{place}, and does more than to skip one layer; {remedy}",
+    )
 
 
 def _refusal(module: torch.nn.Module, cause: str) -> InputError:
@@ -103,23 +123,19 @@ def _eager_failure(
 def _trace_failure(error: BaseException) -> str:
     place, text = _raised_at(error), str(_root(error))
     if "DataDependent" in type(_root(error)).__name__:
-        remedy = "compute both sides and choose with torch.where or a mask"
-        frames = traceback.walk_tb(_root(error).__traceback__)
-        if any(
-            getattr(frame.f_locals.get("self"), "layerdrop", 0)
-            and re.search("drop|skip", place)
-            for frame, _ in frames
-        ):
-            remedy = "LayerDrop does that, so set the model's layerdrop to 0"
         return (
-            f"a branch or a shape depends on a tensor's values{place}; {remedy}"
+            f"a branch or a shape depends on a tensor's values{place}, which "
+            "change from step to step; compute both sides and choose with "
+            "torch.where or a mask"
         )
     if "TensorWrapper" in text:
         return (
             f"torch.func cannot be traced{place}; take the derivative with "
             "torch.autograd.grad(..., create_graph=True)"
         )
-    if re.search("Constraints violated|specialized|0/1 specializ", text):
+    if isinstance(error, FixedBatchError) or re.search(
+        "Constraints violated|specialized|0/1 specializ", text
+    ):
         return (
             "forward() works at the example's batch size only, as with len(x) "
             "or a loop over the samples; use x.shape[0], or fix the size with "
@@ -129,6 +145,16 @@ def _trace_failure(error: BaseException) -> str:
         f"torch.export cannot trace forward(){place}: "
         f"{_sentence(error)}; write this with PyTorch's tensor operations"
     )
+
+
+def _failing_node(error: BaseException | None) -> str:
+    while error:
+        if found := re.search(
+            r"(?:node|executing) %.*?target=torch\.ops\.(\w+\.\w+)", str(error)
+        ):
+            return f" for {found[1]}"
+        error = error.__cause__
+    return ""
 
 
 def _translation_failure(
@@ -143,13 +169,13 @@ def _translation_failure(
         if re.search(r"\bs\d+\b", _sentence(error)):
             remedy = f"fix the batch size with dynamic_batch=False, or {remedy}"
         return (
-            f"forward() was traced, but its translation to ONNX fails: "
+            f"forward() was traced, but its translation to ONNX fails{_failing_node(error)}: "
             f"{_sentence(error)}; {remedy}"
         )
     if "complex-valued" in str(_root(error)):
         return (
-            "forward() applies an operation to complex numbers that ONNX "
-            "lacks; compute it with their real and imaginary parts"
+            f"forward() applies an operation to complex numbers that ONNX lacks, {missing[1]}"
+            "; compute it with their real and imaginary parts"
         )
     operator = missing[1]
     traces = (

@@ -26,7 +26,7 @@ def example_arguments(
         sizes.add(len(value))
         # torch.export takes a dimension of size 1 for a constant.
         repeats = 2 if dynamic_batch and len(value) == 1 else 1
-        # Nothing reads the values, so a large sample takes no memory.
+        # The tracer reads no values, so a large sample takes no memory.
         return value.new_empty((repeats * len(value), *value.shape[1:]))
 
     args: tuple[torch.Tensor, ...] = ()
@@ -34,8 +34,7 @@ def example_arguments(
     if isinstance(inputs, Mapping):
         kwargs = {name: copy(name, value) for name, value in inputs.items()}
     else:
-        values = inputs if isinstance(inputs, Sequence) else [inputs]
-        args = tuple(copy(*each) for each in enumerate(values))
+        args = tuple(copy(*each) for each in enumerate(example_tensors(inputs)))
     if len(sizes) != 1:
         raise InputError(
             f"the inputs have the batch sizes {sorted(sizes)}, expected one; "
@@ -46,6 +45,12 @@ def example_arguments(
     except TypeError as error:
         raise InputError(f"the inputs do not fit forward(): {error}") from None
     return args, kwargs
+
+
+def example_tensors(inputs: Any) -> list[torch.Tensor]:
+    if isinstance(inputs, Mapping):
+        return list(inputs.values())
+    return list(inputs) if isinstance(inputs, Sequence) else [inputs]
 
 
 def named_outputs(

@@ -2,7 +2,10 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Keeps what one trace of a step finds out for the next."""
 
+import collections
 import dataclasses
+import re
+from collections.abc import Iterable
 from typing import Any, NoReturn
 
 
@@ -21,7 +24,29 @@ class Lessons:
     calls_autograd: bool = False
     # If this is set, it tells why no custom backward can be exported.
     backward_failure: str = ""
+    # The calls at these places take their sizes from the example.
+    fixed_sites: set[str] = dataclasses.field(default_factory=set)
+    # These calls of the last trace have left each unknown size a symbol.
+    sites_of_symbols: dict[str, set[str]] = dataclasses.field(
+        default_factory=lambda: collections.defaultdict(set)
+    )
+    # This is the last place at which the trace has branched on a draw.
+    steering_draw: str = ""
+    keeps_on_low_draws: bool = False
+    # Each layer under LayerDrop has the length of its tuple, or 0 for a tensor.
+    dropped_layers: dict[Any, int] = dataclasses.field(default_factory=dict)
     must_retrace: bool = False
+
+    def fix_sites(self, sites: Iterable[str]) -> None:
+        fresh = set(sites) - self.fixed_sites
+        self.fixed_sites |= fresh
+        self.must_retrace |= bool(fresh)
+
+    def fix_symbols(self, text: str) -> None:
+        """Fixes the unknown sizes that `text` names, or else all of them."""
+        known = self.sites_of_symbols
+        for symbol in known.keys() & re.findall(r"\w+", text) or known:
+            self.fix_sites(known[symbol])
 
     def retrace(self) -> NoReturn:
         self.must_retrace = True

@@ -3,6 +3,7 @@
 """Switches a module between its modes, as far as its graph has to show that."""
 
 import warnings
+from collections.abc import Collection
 
 import onnx_ir as ir
 import torch
@@ -51,7 +52,7 @@ def enter_training(module: nn.Module) -> None:
 
 
 def enter_evaluation(
-    root: nn.Module, training: ir.Graph, lessons: Lessons
+    root: nn.Module, training: Collection[ir.Node], lessons: Lessons
 ) -> None:
     """Calls eval(), but spares the layers that the compiler switches itself."""
     dropping = {

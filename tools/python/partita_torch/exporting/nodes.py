@@ -3,8 +3,10 @@
 """Reads what PyTorch's exporter notes on ONNX nodes, and adds nodes."""
 
 from collections.abc import Mapping
+from typing import Any
 
 import onnx_ir as ir
+import torch
 
 STACK_TRACE = "pkg.torch.onnx.stack_trace"
 
@@ -25,6 +27,21 @@ def scopes_of(node: ir.Node) -> list[str]:
     """Names the modules whose calls `node` is a part of, the outermost first."""
     text = node.metadata_props.get("pkg.torch.onnx.name_scopes", "")
     return text.split("'")[1:-2:2]
+
+
+def call_like(
+    origin: torch.fx.Node, target: Any, *args: Any, **more: Any
+) -> torch.fx.Node:
+    """Adds an FX node before `origin`, with its module and its source line."""
+    with origin.graph.inserting_before(origin):
+        node = origin.graph.call_function(target, args, more)
+    node.meta = dict(origin.meta)
+    node.meta.pop("unbacked_bindings", None)
+    values, keywords = torch.fx.map_arg(
+        (args, more), lambda x: x.meta.get("val")
+    )
+    node.meta["val"] = target(*values, **keywords)
+    return node
 
 
 def named_node(

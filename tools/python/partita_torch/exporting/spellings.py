@@ -6,8 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 import torch
-from torch.utils._pytree import tree_map_only
+from torch.utils._pytree import tree_leaves, tree_map_only
 
+from .corner_cases import CORNER_CASES
 from .draws import respelled
 from .selections import assume_equal_selections
 from .spatial import SPATIAL_SPELLINGS
@@ -70,15 +71,44 @@ def _copy(
     return function(target, source, *args, **more)
 
 
+def _tensor(
+    function: Callable[..., Any], data: Any, *args: Any, **options: Any
+) -> Any:
+    """The tracer would lose track of tensors among the data."""
+    tensors = [x for x in tree_leaves(data) if torch.is_tensor(x)]
+    if (
+        args
+        or not tensors
+        or (function is torch.as_tensor and data is tensors[0])
+    ):
+        return function(data, *args, **options)
+
+    def stacked(part: Any) -> torch.Tensor:
+        if isinstance(part, tuple | list):
+            return torch.stack([stacked(x) for x in part])
+        return (
+            part.reshape(())
+            if torch.is_tensor(part)
+            else torch.tensor(part, device=tensors[0].device)
+        )
+
+    result = (data.clone() if data is tensors[0] else stacked(data)).detach()
+    return result.to(options.get("device"), options.get("dtype"))
+
+
 _SPELLINGS: dict[Any, Callable[..., Any]] = {
+    **CORNER_CASES,
     **SPATIAL_SPELLINGS,
     **SPECTRAL_SPELLINGS,
     torch.nn.functional.cross_entropy: _cross_entropy,
     torch.Tensor.copy_: _copy,
+    torch.tensor: _tensor,
+    torch.as_tensor: _tensor,
     torch.clamp: _clamp,
     torch.Tensor.clamp: _clamp,
     torch.Tensor.clamp_: _clamp,
     torch.as_strided: _as_strided,
+    torch.as_strided_copy: _as_strided,
     torch.Tensor.as_strided: _as_strided,
 }
 
@@ -102,24 +132,4 @@ class Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         if function in _SPELLINGS:
             return _SPELLINGS[function](function, *args, **kwargs)
         assume_equal_selections(function, args)
-        result = respelled(function, args, kwargs)
-        if function is torch.arange and not kwargs:
-            _keep_numbers(result, args)
-        if function is torch.nn.functional.scaled_dot_product_attention:
-            mask = args[3] if len(args) > 3 else kwargs.get("attn_mask")
-            # The result's strides depend on whether the mask needs a gradient,
-            # as a position bias does. The exporter's passes disagree on that,
-            # and a later view would fail.
-            if mask is not None and mask.requires_grad:
-                return result.clone(memory_format=torch.contiguous_format)
-        return result
-
-
-def _keep_numbers(tensor: Any, bounds: tuple[Any, ...]) -> None:
-    """Lets `torch.arange(...).tolist()` give numbers, as MONAI's losses need."""
-    if tensor.is_inference() or any(type(each) is not int for each in bounds):
-        return
-    version, traced = tensor._version, tensor.tolist
-    tensor.tolist = lambda: (
-        list(range(*bounds)) if tensor._version == version else traced()
-    )
+        return respelled(function, args, kwargs)

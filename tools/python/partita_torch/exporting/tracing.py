@@ -4,20 +4,38 @@
 
 import contextlib
 import dataclasses
+import functools
 import io
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from unittest import mock
 
 import torch
+from torch.fx.experimental.symbolic_shapes import has_free_unbacked_symbols
 
 from .autocast import annotating_autocast
 from .complex_parts import ComplexParts
 from .custom_gradients import CustomGradients
 from .dense_experts import routed_experts
 from .experts import static_experts
-from .failures import explaining_trace
+from ..errors import summary
+from .assumptions import Assumptions
+from .example_values import ExampleValues, Origin
+from .failures import (
+    FixedBatchError,
+    NoLayerDropError,
+    explaining_trace,
+    steered_by_draw,
+)
+from .layer_drop import Dropping, LayerDrop
+from .library_functions import library_stand_ins
+from .looped_attention import join_looped_attention
+from .masks import is_static
+from .modes import enter_evaluation
+from .overheads import without_overheads
+from .replay import Recording
+from .value_reads import ValueReads
 from .formulas import Formulas
 from .gradients import GradientStops, plain_checkpoints
 from .guard import CallGuard, Watch, find_hooks, watching
@@ -36,8 +54,8 @@ from .writes import StateTracker, named_state
 _BUFFER_HOOKS = torch.nn.modules.module._global_buffer_registration_hooks
 
 Tensors = dict[str, torch.Tensor]
-# This takes one step, and returns its outputs, writes and formula.
-_Call = Callable[[], tuple[Tensors, Tensors, object]]
+# This takes one step, and may be told what to make of LayerDrop.
+_Call = Callable[..., "_Step"]
 
 
 class UnownedTensorError(Exception):
@@ -53,13 +71,24 @@ class _EnoughSeenError(Exception):
 
 
 @dataclasses.dataclass
+class _Step:
+    outputs: Tensors
+    writes: Tensors
+    checks: list[torch.Tensor]
+    # This tells whether eval mode makes the very same calls.
+    repeats_in_eval_mode: Callable[[], bool]
+    formula: object = None
+
+
+@dataclasses.dataclass
 class Trace:
-    # Its results are the outputs, and then the written tensors.
+    # Its results are the outputs, the written tensors and the assumptions.
     program: Any = None
     outputs: list[str] = dataclasses.field(default_factory=list)
     written: list[str] = dataclasses.field(default_factory=list)
     formula: object = None
     omissions: list[str] = dataclasses.field(default_factory=list)
+    is_also_evaluation: bool = False
 
 
 @dataclasses.dataclass
@@ -69,6 +98,8 @@ class Tracer:
     root: torch.nn.Module
     args: tuple[torch.Tensor, ...]
     kwargs: Tensors
+    # This gives the values of all those arguments, if the step looks at any.
+    example: Callable[[], Sequence[torch.Tensor]]
     # This names the tensors to export among what `root` returns.
     select: Callable[[object], Tensors]
     dynamic_batch: bool
@@ -86,15 +117,19 @@ class Tracer:
 
         def record(call: _Call, watch: Watch) -> list[torch.Tensor]:
             nonlocal has_changes
-            outputs, writes, trace.formula = call()
-            trace.outputs, trace.written = list(outputs), list(writes)
-            has_changes = watch.has_changes()
-            return [*outputs.values(), *writes.values()]
+            step = call()
+            trace.outputs, trace.written = list(step.outputs), list(step.writes)
+            trace.formula, has_changes = step.formula, watch.has_changes()
+            watch.start.restore()
+            trace.is_also_evaluation = (
+                not step.writes and step.repeats_in_eval_mode()
+            )
+            return [*step.outputs.values(), *step.writes.values(), *step.checks]
 
         def judge(call: _Call, watch: Watch) -> None:
-            trace.omissions += watch.judge(lambda: call()[2])
+            trace.omissions += watch.judge(lambda: call().formula)
 
-        trace.program = self._run(record)
+        self._trace(trace, record)
         trace.omissions = [*find_hooks(self.root), *self._omissions]
         if has_changes:
             self._run(judge)
@@ -106,29 +141,76 @@ class Tracer:
         trace = Trace()
 
         def record(call: _Call, _watch: Watch) -> list[torch.Tensor] | None:
-            outputs, _, formula = call()
-            trace.outputs = list(outputs)
-            return None if formula == training.formula else [*outputs.values()]
+            step = call()
+            trace.outputs = list(step.outputs)
+            if step.formula == training.formula:
+                return None
+            return [*step.outputs.values(), *step.checks]
 
         self._is_training = False
-        trace.program = self._run(record)
+        self._trace(trace, record)
         return trace if trace.program else None
 
-    def _run(self, body: Callable[[_Call, Watch], Any]) -> Any:
+    def _trace(
+        self, trace: Trace, record: Callable[[_Call, Watch], Any]
+    ) -> None:
+        """A draw may be compared with the chance to drop a layer, or to keep it."""
+        lessons = self.lessons
+        for _ in range(2):
+            lessons.steering_draw = ""
+            with contextlib.suppress(NoLayerDropError):
+                trace.program = self._run(record, trace)
+                omissions = self._omissions
+                if lessons.steering_draw:
+                    self._run(self._prove_layer_drop)
+                self._omissions = omissions
+                return
+            lessons.keeps_on_low_draws ^= True
+        raise steered_by_draw(self.root, lessons.steering_draw)
+
+    def _prove_layer_drop(self, call: _Call, watch: Watch) -> None:
+        state, formulas = named_state(self.root), []
+        written = {state[name] for name in self.lessons.written}
+        for layer in self.lessons.dropped_layers:
+            if not written.isdisjoint(named_state(layer).values()):
+                raise NoLayerDropError
+        for dropping in Dropping.SKIPPING, Dropping.BYPASSING:
+            watch.start.restore()
+            try:
+                formulas.append(call(dropping).formula)
+            except Exception as error:
+                raise NoLayerDropError from error
+        if formulas[0] != formulas[1]:
+            raise NoLayerDropError
+
+    def _run(
+        self, body: Callable[[_Call, Watch], Any], trace: Trace | None = None
+    ) -> Any:
         """Traces `body` until there is nothing more to learn about the step."""
         while True:
             for name, flag in self.lessons.requires_grad.items():
                 named_state(self.root)[name].requires_grad = flag
             self.lessons.must_retrace, self._omissions = False, []
+            self.lessons.sites_of_symbols.clear()
             program = None
             with explaining_trace(self.root, self.args, self.kwargs):
                 try:
                     program = self._export(body)
                 except _EnoughSeenError:
                     pass
-                except Exception:
+                except (FixedBatchError, NoLayerDropError):
+                    raise
+                except Exception as error:
+                    if not self.lessons.must_retrace:
+                        self.lessons.fix_symbols(summary(error))
                     if not self.lessons.must_retrace:
                         raise
+            if (
+                program
+                and trace
+                and (sizes := _unknown_sizes(program.graph, trace))
+            ):
+                self.lessons.fix_symbols(sizes)
             if self._met:
                 raise UnownedTensorError(self._met[0])
             if not self.lessons.must_retrace:
@@ -149,11 +231,16 @@ class Tracer:
                 if not each.requires_grad and name not in self.lessons.written
             )
 
-            def call() -> tuple[Tensors, Tensors, object]:
+            def call(dropping: Dropping = Dropping.BY_DRAW) -> _Step:
                 formulas.begin_call()
-                outputs, writes = self._take_step(real, args, kwargs)
-                results = *outputs.values(), *writes.values()
-                return outputs, writes, formulas.end_call(results)
+                step = self._take_step(real, args, kwargs, dropping)
+                results = (
+                    *step.outputs.values(),
+                    *step.writes.values(),
+                    *step.checks,
+                )
+                step.formula = formulas.end_call(results)
+                return step
 
             with watching(root) as watch:
                 results = body(call, watch)
@@ -177,16 +264,38 @@ class Tracer:
                 strict=False,
             )
         sys.stderr.write(said.getvalue())
-        _drop_assertions(program.graph_module)
-        if mask_selections(program.graph):
+        _drop_assertions(
+            program.graph_module, of_sizes=bool(self.lessons.sites_of_symbols)
+        )
+        if mask_selections(program.graph) | join_looped_attention(
+            program.graph
+        ):
             _drop_assertions(program.graph_module, of_sizes=True)
         return program
 
     def _take_step(
-        self, real: Tensors, args: tuple[Any, ...], kwargs: dict[str, Any]
-    ) -> tuple[Tensors, Tensors]:
+        self,
+        real: Tensors,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        dropping: Dropping,
+    ) -> _Step:
         """Intercepts the calls of the step, but not those of the tracer."""
         root, lessons, omissions = self.root, self.lessons, self._omissions
+        inputs = [*args, *kwargs.values()]
+        values = ExampleValues(self._sources(real, inputs))
+        assumptions = Assumptions(values, inputs[0].shape[0])
+        layer_drop = LayerDrop(values, lessons, dropping)
+        reads = ValueReads(assumptions, layer_drop, lessons)
+        recording = Recording()
+
+        def run() -> Tensors:
+            return self.select(root._call_impl(*args, **kwargs))
+
+        def evaluate() -> Tensors:
+            enter_evaluation(root, (), lessons)
+            return run()
+
         state = StateTracker(root, real, self._meet, lessons, omissions)
         stops = GradientStops()
         # The last of the modes sees a call first.
@@ -200,13 +309,47 @@ class Tracer:
             stops,
             Spellings(),
             ComplexParts(),
+            library_stand_ins(root, reads),
+            layer_drop.tracing(),
+            reads.tracing(),
             CallGuard(omissions).tracing(),
             state,
         ):
-            outputs = self.select(root._call_impl(*args, **kwargs))
+            outputs = recording.record(run)
         if self._is_training:
             state.learn_flags()
-        return {n: state.present(x) for n, x in outputs.items()}, state.finish()
+        return _Step(
+            {name: state.present(x) for name, x in outputs.items()},
+            state.finish(),
+            assumptions.checks,
+            functools.partial(recording.is_repeated_by, evaluate),
+        )
+
+    def _sources(
+        self, real: Tensors, inputs: list[torch.Tensor]
+    ) -> Iterator[Any]:
+        def read(index: int) -> torch.Tensor:
+            # A single sample is traced as two.
+            like = [*self.args, *self.kwargs.values()][index]
+            return (
+                self.example()[index].detach().expand(like.shape).contiguous()
+            )
+
+        for i, each in enumerate(inputs):
+            origin = (
+                Origin.FLOAT_INPUT
+                if each.is_floating_point()
+                else Origin.INTEGER_INPUT
+            )
+            yield each, origin, functools.partial(read, i)
+        for name, each in named_state(self.root).items():
+            if name in real and name not in self.lessons.written:
+                is_weight = isinstance(real[name], torch.nn.Parameter)
+                yield (
+                    each,
+                    Origin.WEIGHT if is_weight else Origin.BUFFER,
+                    real[name].detach,
+                )
 
     def _meet(self, tensor: torch.Tensor) -> None:
         if id(tensor) in self.unowned:
@@ -225,6 +368,7 @@ class _ZeroLayerDrop:
 def traceable(root: torch.nn.Module) -> Iterator[None]:
     """Gives the layers of libraries forms with static shapes, for the block."""
     with (
+        without_overheads(),
         torch.inference_mode(False),
         torch.enable_grad(),
         untouched(root),
@@ -238,6 +382,35 @@ def traceable(root: torch.nn.Module) -> Iterator[None]:
             if vars(each).get("layerdrop") == 0:
                 vars(each)["layerdrop"] = _ZeroLayerDrop()
         yield
+
+
+def _unknown_sizes(graph: torch.fx.Graph, trace: Trace) -> str:
+    """Spells the shapes that depend on values, as far as training needs them.
+
+    The compiler leaves out a further output that has such a shape, which is
+    better than an assumption for its sake.
+    """
+    results, names = graph.output_node().args[0], trace.outputs
+    pending = [
+        results[names.index("loss") if "loss" in names else 0],
+        *results[len(names) :],
+    ]
+    needed = set(pending)
+    while pending:
+        fresh = set(pending.pop().all_input_nodes) - needed
+        needed |= fresh
+        pending += fresh
+    unknown = []
+    for node in needed:
+        value = node.meta.get("val")
+        if not is_static(value):
+            unknown += value.shape
+        # The tracer may have deduced a size that the graph still computes.
+        if not isinstance(
+            value, torch.SymInt | torch.SymFloat | torch.SymBool
+        ) or not has_free_unbacked_symbols(value):
+            unknown += node.meta.get("unbacked_bindings") or ()
+    return " ".join(map(str, unknown))
 
 
 def _drop_assertions(

@@ -13,12 +13,15 @@ import torch
 from ..errors import InputError
 from .autocast import mark_autocast
 from .channels_last import keep_channels_last
+from .decompositions import further_decompositions
 from .dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from .evaluation import add_eval_mode
 from .failures import explaining_translation
 from .modes import enter_evaluation
 from .names import name_interface
-from .operators import add_functions
+from .nodes import constant
+from .onnx_functions import add_functions
+from .operators import DOMAIN
 from .snapshot import untouched
 from .stored_state import add_unused, tie_writes, write_metadata
 from .tracing import Trace, Tracer
@@ -69,6 +72,18 @@ def translate(
     return Translation(model, trace.omissions)
 
 
+def insist_on_batch(model: ir.Model, size: int) -> None:
+    """Keeps the compiler from replacing a batch size that constants rely on."""
+    actual = ir.node("Shape", [model.graph.inputs[0]], {"end": 1})
+    wanted = constant("traced_batch", ir.tensor([size]))
+    same = ir.node("Equal", [*actual.outputs, *wanted.outputs])
+    check = ir.node(
+        "Assume", same.outputs, {"message": f"a batch of {size}"}, domain=DOMAIN
+    )
+    model.graph.insert_before(model.graph[0], [actual, wanted, same, check])
+    add_functions(model)
+
+
 def _translate_training(tracer: Tracer) -> tuple[Trace, ir.Model]:
     trace = tracer.trace_training()
     try:
@@ -81,7 +96,7 @@ def _translate_training(tracer: Tracer) -> tuple[Trace, ir.Model]:
 
 
 def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
-    with explaining_translation(root, trace.program):
+    with explaining_translation(root, trace.program), further_decompositions():
         program = torch.onnx.export(
             trace.program,
             opset_version=_OPSET,
@@ -93,6 +108,8 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
         )
     assert program is not None and program.exported_program is not None
     model: ir.Model = program.model
+    # The checks of assumptions were results only to stay in the trace.
+    del model.graph.outputs[len(trace.outputs) + len(trace.written) :]
     draw_other_masks(model.graph, program.exported_program.graph)
     mark_autocast(model.graph, program.exported_program.graph)
     _name_batch(model.graph)
@@ -104,6 +121,8 @@ def _add_evaluation(
 ) -> list[str]:
     """Returns the outputs that stay as in training, and adds to `outputs`."""
     names = training.outputs
+    if training.is_also_evaluation:
+        return []
     try:
         with untouched(tracer.root):
             enter_evaluation(tracer.root, graph, tracer.lessons)

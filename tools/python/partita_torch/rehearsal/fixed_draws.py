@@ -18,6 +18,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 from ..exporting.draws import respelled
 from ..exporting.evaluation import MODE_DROPOUT, is_draw
+from ..exporting.library_functions import drawing_with_torch
 from ..exporting.nodes import fx_target
 from .editing import Editor
 from .outcome import SkippedError
@@ -132,5 +133,5 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
 @contextlib.contextmanager
 def fixed_draws() -> Iterator[None]:
     _tables()
-    with _Respelling(), _FixedDraws():
+    with drawing_with_torch(), _Respelling(), _FixedDraws():
         yield

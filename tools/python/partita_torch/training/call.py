@@ -132,7 +132,8 @@ class _Call:
 
     def export(self) -> None:
         recipe, options = self.recipe, self.options
-        arguments = recipe, self._batch, self.keep_modes, self.model
+        samples = datasets.reader(self.data["data"], recipe.paths)
+        arguments = recipe, self._batch, samples, self.keep_modes, self.model
         result = step_export.export_step(*arguments)
         if step_export.has_soft_targets(recipe, result.model):
             recipe.loss = step_export.soft_cross_entropy(options)

@@ -6,7 +6,7 @@ import contextlib
 import functools
 import json
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +18,7 @@ from ..exporting.interface import example_arguments, named_outputs
 from ..exporting.modes import enter_training
 from ..exporting.snapshot import untouched
 from ..exporting.stored_state import make_writes_persistent, save
-from ..exporting.tracing import Tracer, UnownedTensorError, traceable
+from ..exporting.tracing import Tensors, Tracer, UnownedTensorError, traceable
 from ..exporting.translation import Translation, translate
 from .batches import as_tensor, fields_in, spell
 from .step import Recipe
@@ -49,7 +49,11 @@ def _idle_parameters(recipe: Recipe) -> set[torch.Tensor]:
 
 
 def export_step(
-    recipe: Recipe, batch: int, keep_modes: bool, file: Path
+    recipe: Recipe,
+    batch: int,
+    samples: Callable[[range], Tensors],
+    keep_modes: bool,
+    file: Path,
 ) -> Translation:
     """Lets `recipe` adopt the further modules that the trace comes across."""
     device = next(recipe.module.parameters(), torch.empty(0)).device
@@ -57,6 +61,12 @@ def export_step(
         as_tensor(array.dtype.type(0)).to(device).expand(batch, *array.shape)
         for array in map(recipe.field, recipe.inputs)
     ]
+
+    @functools.cache
+    def first_batch() -> list[torch.Tensor]:
+        fields = samples(range(batch))
+        return [fields[name].to(device) for name in recipe.inputs]
+
     root, is_dynamic = recipe.root, True
     while True:
         unowned = recipe.find_unowned()
@@ -64,7 +74,13 @@ def export_step(
             with in_training(recipe, keep_modes), traceable(root):
                 args, _ = example_arguments(root, examples, is_dynamic)
                 tracer = Tracer(
-                    root, args, {}, select_outputs, is_dynamic, unowned
+                    root,
+                    args,
+                    {},
+                    first_batch,
+                    select_outputs,
+                    is_dynamic,
+                    unowned,
                 )
                 result = translate(tracer, list(recipe.inputs))
                 make_writes_persistent(result.model)
