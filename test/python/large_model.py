@@ -67,10 +67,10 @@ MODELS = {
 }
 
 
-def write_sparse(config, folder):
+def write_sparse(config, folder, auto=transformers.AutoModelForCausalLM):
     config.save_pretrained(folder)
     with torch.device("meta"):
-        model = transformers.AutoModelForCausalLM.from_config(config)
+        model = auto.from_config(config)
     state = model.state_dict()
     files = {}
     for shard in range(SHARDS):
@@ -128,7 +128,9 @@ def adapter_bytes(path):
 def main():
     Path(sys.argv[1], "hub").mkdir(parents=True)
     os.chdir(sys.argv[1])
-    config, machine, flags, limit = MODELS[sys.argv[2] if sys.argv[2:] else "llama"]
+    config, machine, flags, limit = MODELS[
+        sys.argv[2] if sys.argv[2:] else "llama"
+    ]
     write_sparse(config, Path("hub"))
     export = "-m partita_torch export hub --sequence-length 2048 --pack-samples"
     run_within(limit, sys.executable, *export.split(), "-o", "model.onnx")
@@ -143,7 +145,9 @@ def main():
     assert b"libcublasLt" in Path("train").read_bytes()
     written = sum(each.lstat().st_blocks * 512 for each in Path().rglob("*"))
     adapters = adapter_bytes("train.src/weights.safetensors")
-    print(f"{written / 1e6:.0f} MB on disk, {adapters / 1e6:.0f} MB of it adapters")
+    print(
+        f"{written / 1e6:.0f} MB on disk, {adapters / 1e6:.0f} MB of it adapters"
+    )
     # A copy of a single layer of either model would take more, even in NF4.
     assert written - adapters < 100e6
 

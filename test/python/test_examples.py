@@ -25,7 +25,9 @@ import stand_ins
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 FILES = {each.name for each in (ROOT / "examples").iterdir() if each.is_file()}
 COMMANDS = re.findall(r"\| `(.*)` \|", manual.EXAMPLES.read_text())
-*SERVED, CHATS, ASK, PREFERENCES, UNET, CONVNET, PLAN, TRAIN, WALK = COMMANDS
+*SERVED, CHATS, ASK, PREFERENCES, UNET, _, _, CONVNET, PLAN, TRAIN, WALK = (
+    COMMANDS
+)
 
 
 @pytest.fixture(autouse=True)

@@ -16,11 +16,14 @@ import numpy as np
 from .. import command
 from ..errors import InputError
 from ..models import pretrained
-from . import train_request
+from ..text.data_folder import list_images
+from . import preparation, train_request
 from .project import NotPackable, Project, is_prepared
 from .train_request import TrainRequest
 
 _PACKED_LENGTH, _PADDED_LENGTH = 1024, 128
+# A chat gets so many tokens beside those of its images.
+_BESIDE_IMAGES = 256
 _BATCH = 8
 # These are TRL's rates, and for adapters the usual ten times as much.
 _RATES = {"sft": (2e-5, 2e-4), "dpo": (1e-6, 1e-5)}
@@ -124,6 +127,7 @@ def _complete(request: TrainRequest) -> dict[str, Any]:
     config = pretrained.find_config(own.model)
     defaults: dict[str, Any] = {}
     task = own.task or pretrained.task_of(config)
+    has_tower = task == "causal-lm" and hasattr(config, "vision_config")
     own.preferences |= request.given.get("loss") == "dpo"
     own.seed = int(request.given.get("seed", 0))
     if is_prepared(own.data):
@@ -133,7 +137,26 @@ def _complete(request: TrainRequest) -> dict[str, Any]:
         own.sequence_length = own.sequence_length or _length_of_arrays(
             own.data[0]
         )
+        if has_tower and (
+            images := next(own.data[0].rglob("images.npy"), None)
+        ):
+            own.max_images = np.load(images, mmap_mode="r").shape[1]
         return defaults
+    if has_tower and not own.max_images and not own.task:
+        held_out = (
+            [] if is_prepared(own.eval_data or []) else own.eval_data or []
+        )
+        if most := max(
+            map(len, list_images(own, [*own.data, *held_out])), default=0
+        ):
+            own.max_images = defaults["max_images"] = most
+    if vision := preparation.load_vision(own):
+        own.pack_samples = False
+        if not own.sequence_length:
+            length = vision.count * len(vision.tokens) + _BESIDE_IMAGES
+            own.sequence_length = defaults["sequence_length"] = (
+                -(-length // 64) * 64
+            )
     if (
         own.label_column
         and not own.task

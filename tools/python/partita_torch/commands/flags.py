@@ -74,6 +74,18 @@ def add_shape_flags(parser: argparse._ActionsContainer, length: str) -> None:
         help="tokens of an encoder-decoder's target (default: as many)",
     )
     add("--task", choices=pretrained.TASKS, help="default: the checkpoint's")
+    add(
+        "--image-size",
+        type=size,
+        metavar="N",
+        help="default: the model's, or 448 in chats if it takes any",
+    )
+    add(
+        "--max-images",
+        type=size,
+        metavar="N",
+        help="train on chats with up to N images each",
+    )
 
 
 def add_model_flags(parser: argparse._ActionsContainer) -> None:
@@ -85,7 +97,11 @@ def add_model_flags(parser: argparse._ActionsContainer) -> None:
         metavar="N",
         help="grow the embedding table to N rows, for added tokens",
     )
-    add("--image-size", type=size, metavar="N", help="default: the model's")
+    add(
+        "--train-vision",
+        action="store_true",
+        help="do not freeze the vision tower in chats with images",
+    )
     add("--no-dropout", action="store_true", help="switch all dropout off")
     add(
         "--copy-weights",

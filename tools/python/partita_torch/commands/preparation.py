@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import json
 import sys
+from typing import Any
 
 from ..errors import InputError
 from ..models import hub, pretrained
@@ -18,8 +19,23 @@ from ..text.records import Preference
 from ..text.tokenization import fingerprint, load_tokenizer
 
 
+def load_vision(flags: argparse.Namespace) -> Any:
+    """Returns None without --max-images."""
+    if not flags.max_images:
+        return None
+    if flags.pack_samples:
+        raise InputError(
+            "chats with images have a row each; drop --pack-samples"
+        )
+    from ..models.vision import Vision
+
+    config = pretrained.find_config(flags.model)
+    return Vision(flags.model, config, flags.max_images, flags.image_size)
+
+
 def export_model(flags: argparse.Namespace) -> str:
     """Returns the flags of `partita compile` that give the model its loss."""
+    vision = load_vision(flags)
     tensors = hub.stored_tensors(flags.model)
     copies = flags.copy_weights
     if copies is None:
@@ -33,6 +49,8 @@ def export_model(flags: argparse.Namespace) -> str:
         {} if copies else tensors,
     )
     module, places = loaded.module, loaded.places
+    if vision and pretrained.TEXT_ALONE in loaded.notes:
+        loaded.notes.remove(pretrained.TEXT_ALONE)
     inputs = pretrained.example_inputs(
         module,
         batch=flags.batch or 2,
@@ -67,7 +85,21 @@ def export_model(flags: argparse.Namespace) -> str:
     from ..models.side_files import place_of, write_side_files
 
     with contextlib.ExitStack() as undo:
-        if flags.pack_samples:
+        if vision:
+            inputs = vision.example(flags.sequence_length)
+            tower = undo.enter_context(
+                vision.taking_images(module, flags.train_vision)
+            )
+            if not flags.train_vision:
+                metadata["partita.vision_tower"] = tower
+                loaded.notes.append(
+                    f"'{tower}' is frozen; --train-vision trains it too"
+                )
+        elif flags.train_vision:
+            raise InputError(
+                "--train-vision needs chats with images, or --max-images"
+            )
+        elif flags.pack_samples:
             require_packable(task)
             from ..exporting.packed_model import packed
 
@@ -80,7 +112,7 @@ def export_model(flags: argparse.Namespace) -> str:
             flags.output,
             input_names=list(inputs),
             dropout=not flags.no_dropout,
-            dynamic_batch=not flags.batch,
+            dynamic_batch=not flags.batch and not vision,
             metadata=metadata,
             stored={n: place_of(t, flags.output) for n, t in places.items()},
         )

@@ -20,7 +20,7 @@ from typing import Any
 from ..errors import InputError
 from ..models import hub, pretrained
 from ..staging import staged
-from ..text.data_folder import Request
+from ..text.data_folder import Request, list_images
 from ..text.records import Preference
 from . import preparation
 from .train_request import TrainRequest
@@ -29,6 +29,8 @@ from .train_request import TrainRequest
 _MAX_READ_BYTES = 64 << 20
 _MADE = "made.json"
 _SHAPE_FLAGS = ("sequence_length", "target_length", "task", "pack_samples")
+# These count only with images, so that other runs keep their folders.
+_IMAGE_FLAGS = ("max_images", "image_size")
 _MODEL_FLAGS = (
     "num_labels",
     "vocab_size",
@@ -122,7 +124,8 @@ class Project:
         names = [
             each.name
             for each in dataclasses.fields(Request)
-            if each.name not in ("model", "files", "output", "chat_template")
+            if each.name
+            not in ("model", "files", "output", "chat_template", *_IMAGE_FLAGS)
         ]
         read = [*files, *filter(None, [flags.chat_template])]
         below = (
@@ -133,6 +136,15 @@ class Project:
         contents = [
             _digest_of_files([each]) for each in below if each.is_file()
         ]
+        if flags.max_images:
+            names += _IMAGE_FLAGS
+            images = (
+                x
+                for row in list_images(flags, files)
+                for x in row
+                if isinstance(x, Path)
+            )
+            contents.append(_digest_of_files(images))
 
         def make(folder: Path) -> dict[str, Any]:
             flags.output = folder
@@ -165,6 +177,7 @@ class Project:
         inputs = [
             self._name,
             *(getattr(flags, x) for x in (*_SHAPE_FLAGS, *_MODEL_FLAGS)),
+            *filter(None, [flags.max_images, flags.train_vision]),
         ]
         folder, loss = self._provide("model", inputs, make)
         return folder / f"{self._name}.onnx", loss

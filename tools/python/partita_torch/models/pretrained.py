@@ -37,6 +37,10 @@ LOSSES = dict.fromkeys(TASKS, "--loss cross_entropy --class-axis -1") | {
     "text-classification": "--loss cross_entropy",
     "image-classification": "--loss cross_entropy",
 }
+TEXT_ALONE = (
+    "only the text model is trained; the other weights pass into the "
+    "result unchanged"
+)
 
 
 def loss_flags(module: Any, task: str) -> str:
@@ -334,10 +338,7 @@ def _load_transformers(
         config.pad_token_id = text.pad_token_id
     loaded = _load_weights(name, auto, config, stored, num_labels is not None)
     if _is_multimodal(config, type(loaded.module).__name__):
-        loaded.notes.append(
-            "only the text model is trained; the other weights pass into the "
-            "result unchanged"
-        )
+        loaded.notes.append(TEXT_ALONE)
     loaded.module.config.name_or_path = name
     keeps_head = task.endswith("-lm") and task == task_of(config)
     require_backbone(name, loaded, keeps_head)

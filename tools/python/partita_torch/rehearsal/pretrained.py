@@ -18,6 +18,9 @@ from .outcome import Tensors
 from .passes import Pass
 from .procedure import Rehearsal
 
+# A model that takes these is exported for one sample.
+_WITH_IMAGES = "input_ids", "attention_mask", "images"
+
 
 def _open_arrays(folder: Path, names: list[str]) -> dict[str, np.ndarray]:
     """Returns the tokens and labels of a data folder, if it is a plain one."""
@@ -30,6 +33,11 @@ def _open_arrays(folder: Path, names: list[str]) -> dict[str, np.ndarray]:
                 if file.is_file()
             }
     return {}
+
+
+def _as_input(name: str, rows: np.ndarray) -> torch.Tensor:
+    tensor = torch.from_numpy(rows)
+    return tensor / 255 if name == "images" else tensor.long()
 
 
 def _made_up(name: str, shape: list[int], number: int) -> torch.Tensor:
@@ -56,13 +64,14 @@ def rehearse_pretrained(
     shapes = {
         str(each.name): [int(str(size)) for size in each.shape[1:]]
         for each in ir.load(file).graph.inputs
-        if each.shape and not each.shape.is_static()
+        if each.shape
+        and (not each.shape.is_static() or each.name in _WITH_IMAGES)
     }
     arrays = _open_arrays(data, list(shapes))
 
     def samples(numbers: range) -> Tensors:
         return {
-            name: torch.from_numpy(x.take(numbers, 0, mode="wrap")).long()
+            name: _as_input(name, x.take(numbers, 0, mode="wrap"))
             for name, x in arrays.items()
         } or {
             name: torch.stack([_made_up(name, shape, i) for i in numbers])
@@ -74,6 +83,13 @@ def rehearse_pretrained(
         module = load_pretrained(
             flags.model, **{k: vars(flags)[k] for k in keys}
         )
+        if flags.max_images:
+            from ..models.vision import Vision
+
+            vision = Vision(
+                flags.model, module.config, flags.max_images, flags.image_size
+            )
+            undo.enter_context(vision.taking_images(module, flags.train_vision))
         if flags.pack_samples:
             from ..exporting.packed_model import packed
 

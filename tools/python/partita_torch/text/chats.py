@@ -38,6 +38,7 @@ class Chat(NamedTuple):
 
     tokens: list[int]
     is_answer: list[bool]
+    text: str
 
 
 class _Rendered(NamedTuple):
@@ -75,6 +76,7 @@ class ChatTokenizer:
         )
         self._last_tokens: collections.Counter[int] = collections.Counter()
         self._inner_tokens: set[int] = set()
+        self.takes_images = False
 
     def final_tokens(self) -> list[int]:
         """The tokens that have ended answers so far, the commonest first."""
@@ -102,7 +104,12 @@ class ChatTokenizer:
 
     def _render(self, record: Record, layout: Layout) -> _Rendered:
         chat = read_conversation(
-            record, layout, self._template_for, self._variables, self._warnings
+            record,
+            layout,
+            self._template_for,
+            self._variables,
+            self._warnings,
+            takes_images=self.takes_images,
         )
         try:
             rendering = Rendering(chat)
@@ -145,7 +152,7 @@ class ChatTokenizer:
                     # Marks often end before the token that stops the model.
                     is_answer[marked:last] = [True] * (last - marked)
                     self._count_end(record, chat, turn, tokens[last - 1])
-        return Chat(tokens, is_answer)
+        return Chat(tokens, is_answer, rendering.text)
 
     def _count_end(
         self, record: Record, chat: Conversation, turn: int, token: int

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from ..errors import InputError
 from .chat_template import ChatTemplate, Message, text_parts
 from .findings import Findings
+from .images import images_of, is_image_part, place_images
 from .labels import plain_label
 from .records import (
     Instruction,
@@ -71,6 +72,8 @@ def read_conversation(
     template_for: Callable[[bool], ChatTemplate],
     defaults: Mapping[str, Any],
     warnings: Findings,
+    *,
+    takes_images: bool = False,
 ) -> Conversation:
     """Reads one chat, whose variables override the `defaults`.
 
@@ -80,7 +83,7 @@ def read_conversation(
     template = template_for(bool(variables.get("tools")))
     if "documents" in template.source and _lists_objects(record, "documents"):
         variables["documents"] = record.items("documents")
-    reader = _MessageReader(record, template, warnings)
+    reader = _MessageReader(record, template, warnings, takes_images)
     messages: list[Message] = []
     first = 0
     for column, items in _columns(record, layout):
@@ -88,6 +91,8 @@ def read_conversation(
         first = len(messages)
         # Preference data often repeats the prompt in its completions.
         messages += more[first:] if more[:first] == messages else more
+    if takes_images and (images := images_of(record, layout)):
+        place_images(record, messages, len(images))
     # OpenAI's format leaves a turn out of the loss by a weight of 0.
     trained = [
         index
@@ -182,10 +187,14 @@ class _MessageReader:
     """Brings the messages of one record into the form of one template."""
 
     def __init__(
-        self, record: Record, template: ChatTemplate, warnings: Findings
+        self,
+        record: Record,
+        template: ChatTemplate,
+        warnings: Findings,
+        takes_images: bool,
     ) -> None:
         self._record, self._template = record, template
-        self._warnings = warnings
+        self._warnings, self._takes_images = warnings, takes_images
         self._position = 0, ""
 
     def read(self, item: Any, number: int, column: str) -> Message:
@@ -299,6 +308,12 @@ class _MessageReader:
         if type(content) in (int, float, bool) and content == content:
             content = json.dumps(content)
         is_result = _SYNONYMS.get(role, role) == "tool"
+        if (
+            isinstance(content, list)
+            and not is_result
+            and any(map(is_image_part, content))
+        ):
+            return [self._part(each) for each in content]
         if isinstance(content, list) and all(map(_is_text_part, content)):
             content = [
                 {k: v for k, v in part.items() if v is not None}
@@ -319,6 +334,17 @@ class _MessageReader:
         if not isinstance(content, str):
             raise self._no_text(content)
         return text_parts(content) if template.needs_parts else content
+
+    def _part(self, part: Any) -> dict[str, str]:
+        if not self._takes_images:
+            raise self._error(
+                "an image; expected text, or a vision-language model with --max-images"
+            )
+        if is_image_part(part):
+            return {"type": "image"}
+        if not isinstance(member(part, "text"), str):
+            raise self._no_text(part)
+        return text_parts(member(part, "text"))[0]
 
     def _no_role(self, name: Any) -> InputError:
         return self._error(

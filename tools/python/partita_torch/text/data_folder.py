@@ -11,6 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from ..errors import InputError
 from ..models import pretrained
 from ..splits import split_stream
@@ -18,6 +20,7 @@ from ..staging import staged
 from . import samples
 from .findings import Findings
 from .formats import read_records
+from .images import images_of
 from .labels import IGNORE_INDEX, Labels
 from .packed_rows import PADDING, packed_rows, require_packable
 from .preferences import PAIRS, Preferences, sides_of
@@ -100,6 +103,8 @@ class Request:
     preferences: bool = False
     validation_split: float | None = None
     show: int = 0
+    max_images: int | None = None
+    image_size: int | None = None
 
 
 @dataclasses.dataclass
@@ -169,7 +174,7 @@ def write_data_folder(request: Request) -> Summary:
             subsets.items(), (summary.arrays, summary.held_out), strict=False
         ):
             (scratch / subset).mkdir(exist_ok=True)
-            for row in _rows(request, part, summary.task):
+            for row in _rows(request, encoder, part, summary.task):
                 if not arrays:
                     _refuse_old_labels(request.output / subset, row)
                     arrays |= _open_arrays(
@@ -187,6 +192,9 @@ def write_data_folder(request: Request) -> Summary:
                 "model": request.model,
                 "fingerprint": fingerprint(encoding.tokenizer),
                 "subsets": [name for name in subsets if name],
+                **(
+                    {"images": request.max_images} if request.max_images else {}
+                ),
             }
         }
         if (
@@ -224,9 +232,22 @@ def write_data_folder(request: Request) -> Summary:
     return summary
 
 
+def list_images(
+    flags: Any, files: Sequence[Path]
+) -> Iterator[list[Path | bytes]]:
+    """Yields the images of each record. `flags` has the fields of a Request."""
+    layouts = _layouts(flags)
+    for record in read_records(files, layouts, flags.format, flags.encoding):
+        for layout in fitting_layouts(layouts, record.fields)[:1]:
+            yield images_of(record, layout)
+
+
 def _rows(
-    request: Request, stream: Iterable[Sample], task: str
-) -> Iterator[Row]:
+    request: Request, encoder: Any, stream: Iterable[Sample], task: str
+) -> Iterable[Row]:
+    if request.max_images:
+        rows: Iterable[Row] = encoder.rows(stream)
+        return rows
     if request.pack:
         return joined_rows(stream, request.sequence_length)
     if request.pack_samples:
@@ -254,10 +275,14 @@ def _why_empty(request: Request, summary: Summary) -> str:
 def _stale_files(folder: Path, scratch: Path) -> list[Path]:
     """The files of an earlier run that the new ones in `scratch` do not replace."""
     subsets = {"", *(each.name for each in scratch.iterdir() if each.is_dir())}
+    names = [*_OPTIONAL_FILES, _ORIGIN, "input_ids.npy", "labels.npy"]
     with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
-        if json.loads((folder / _ORIGIN).read_bytes())["subsets"]:
+        origin = json.loads((folder / _ORIGIN).read_bytes())
+        if origin["subsets"]:
             subsets.update(_SUBSETS)
-    names = (*_OPTIONAL_FILES, _ORIGIN, "input_ids.npy", "labels.npy")
+        # Otherwise a file of that name is the user's own.
+        if "images" in origin:
+            names.append("images.npy")
     return [
         folder / subset / name
         for subset, name in itertools.product(subsets, names)
@@ -357,6 +382,18 @@ def _choose_encoder(
                 f"which {reason}"
             )
 
+    if request.max_images:
+        summary.kind = kind
+        refuse(
+            kind not in ("chats", "pairs"),
+            "take no images; give chats, or prompts and completions",
+        )
+        summary.kind, summary.task = "chats with images", "causal-lm"
+        refuse(
+            request.pack or request.pack_samples or request.prefix,
+            "take no --pack, --pack-samples or --prefix",
+        )
+        return _image_encoder(request, encoding, summary, request.max_images)
     if kind == "texts":
         return _text_encoder(request, encoding, summary)
     if kind == "words":
@@ -385,6 +422,19 @@ def _choose_encoder(
         )
         return Preferences(encoding, layout, first)
     return samples.Chats(encoding, layout)
+
+
+def _image_encoder(
+    request: Request, encoding: Encoding, summary: Summary, count: int
+) -> Encoder:
+    from ..models.vision import Vision
+    from .image_chats import ImageChats
+
+    vision = Vision(request.model, encoding.config, count, request.image_size)
+    if vision.processor.chat_template and not request.chat_template:
+        encoding.tokenizer.chat_template = vision.processor.chat_template
+    summary.notes.append(f"images are {vision.describe()}")
+    return ImageChats(encoding, summary.layout, vision)
 
 
 def _text_encoder(
@@ -535,7 +585,8 @@ def _open_arrays(
             **PADDING,
         }
         padding = paddings.get(name, pad)
-        array = ArrayFile(folder / f"{name}.npy", length, padding)
+        like = values if isinstance(values, np.ndarray) else None
+        array = ArrayFile(folder / f"{name}.npy", length, padding, like)
         arrays[name] = files.enter_context(contextlib.closing(array))
     return arrays
 

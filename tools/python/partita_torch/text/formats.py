@@ -37,8 +37,9 @@ def read_records(
         if not path.exists():
             raise InputError(f"{path} does not exist")
     for path in paths:
-        record = None
+        record, folder = None, path.parent
         for record in _read(path, layouts, file_format, encoding):
+            record.folder = folder
             yield record
         if record is None:
             raise InputError(f"{path} holds no samples")

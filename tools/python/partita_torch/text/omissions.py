@@ -83,6 +83,8 @@ def _parts(
         if key in _CONTROLS or is_blank(value):
             continue
         if key == "content":
+            if isinstance(value, list):
+                value = [part for part in value if part != {"type": "image"}]
             if isinstance(value, list) and all(_is_part(p) for p in value):
                 value = "\n".join(part["text"] for part in value)
             if isinstance(value, str) and role == "assistant":

@@ -8,6 +8,7 @@ import itertools
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from ..errors import InputError
@@ -15,10 +16,12 @@ from ..errors import InputError
 # The columns that one kind of sample needs, such as ("prompt", "completion").
 Layout = tuple[str, ...]
 
+IMAGE_COLUMNS = "images", "image"
 # These columns add to a chat or an instruction if a row has them.
 OPTIONAL_COLUMNS = (
     *("system", "tools", "functions", "documents", "chat_template_kwargs"),
     *("input", "context", "history"),
+    *IMAGE_COLUMNS,
 )
 # This is the value of a column that a reader has not loaded.
 NOT_LOADED = ...
@@ -50,6 +53,8 @@ class Record:
     class_names: dict[str, list[str]] = dataclasses.field(default_factory=dict)
     # The reader warns of these, in the form that Findings takes.
     warnings: Iterable[str] = ()
+    # The paths of images are relative to this.
+    folder: Path = Path()
     _used: set[str] = dataclasses.field(default_factory=set)
 
     def value(self, column: str) -> Any:

@@ -11,7 +11,7 @@ import numpy as np
 from .samples import Sample
 
 # What each array holds for one row, before padding.
-Row = Mapping[str, Sequence[int] | int]
+Row = Mapping[str, Sequence[int] | int | np.ndarray]
 
 _TYPE = np.dtype("<i8")
 _REWRITTEN_BYTES = 1 << 20
@@ -46,20 +46,32 @@ def _with_mask(sequences: dict[str, list[int]]) -> Row:
 class ArrayFile:
     """A .npy file that grows by rows, so that none is kept in memory."""
 
-    def __init__(self, path: Path, length: int | None, padding: int) -> None:
-        """A `length` of None makes each row a single number."""
+    def __init__(
+        self,
+        path: Path,
+        length: int | None,
+        padding: int,
+        like: np.ndarray | None = None,
+    ) -> None:
+        """A `length` of None makes each row a single number.
+
+        Rows that are arrays have the shape and type of `like`, and no padding.
+        """
         self.rows = 0
         self.length = length or 1
-        self._row_shape = (length,) if length else ()
+        self._like = np.empty(length or (), _TYPE) if like is None else like
         self._padding = padding
         self._file = path.open("w+b")
         self._write_header()
         self._start = self._file.tell()
 
-    def append(self, values: Sequence[int] | int) -> None:
-        values = [values] if isinstance(values, int) else values
-        row = np.full(self.length, self._padding, _TYPE)
-        row[: len(values)] = values
+    def append(self, values: Sequence[int] | int | np.ndarray) -> None:
+        if isinstance(values, np.ndarray):
+            row = values
+        else:
+            values = [values] if isinstance(values, int) else values
+            row = np.full(self.length, self._padding, _TYPE)
+            row[: len(values)] = values
         self._file.write(row.tobytes())
         self.rows += 1
 
@@ -80,6 +92,10 @@ class ArrayFile:
 
     def _write_header(self) -> None:
         # NumPy leaves room in the header for the first dimension to grow.
-        shape = (self.rows, *self._row_shape)
-        header = {"descr": _TYPE.str, "fortran_order": False, "shape": shape}
+        shape = (self.rows, *self._like.shape)
+        header = {
+            "descr": self._like.dtype.str,
+            "fortran_order": False,
+            "shape": shape,
+        }
         np.lib.format.write_array_header_1_0(self._file, header)

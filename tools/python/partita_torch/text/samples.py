@@ -21,6 +21,7 @@ class Sample(NamedTuple):
     sequences: dict[str, list[int]]
     dropped: int = 0  # The tokens that truncation took.
     label: int | None = None  # The code of the whole sample's class.
+    images: Any = None  # A chat with images has their pixels as an array.
 
 
 @dataclasses.dataclass
