@@ -136,7 +136,7 @@ def samples_of(info, count, seed):
         )
     )
     # Through a strided view, these would read elements that are not its own.
-    found, reads_memory = [], info.name == "as_strided"
+    found, reads_memory = [], info.name.startswith("as_strided")
     for i in torch.randperm(
         len(given), generator=torch.Generator().manual_seed(seed)
     ):

@@ -46,7 +46,9 @@ def expect_right(h, chooses):
 
 @forms("cpu")
 def test_corners(h):
-    names = "avg_pool2d max_unpool2d cummax cdist softmax multiple as_strided_copy".split()
+    names = (
+        "avg_pool2d max_unpool2d cummax cdist softmax multiple ldexp".split()
+    )
     expect_right(
         h,
         lambda _, name: (

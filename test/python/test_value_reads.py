@@ -145,9 +145,12 @@ def test_a_broken_assumption_ends_the_run(h):
         "--pipeline 2",
         "--grid 2x2",
         "--ranks 3 --sync gossip",
-        "--ranks 2 --sync diloco --mix-every 2",
         "--ranks 4 --zero 3 --precision bf16",
     )
+    if h.full:
+        # DiLoCo keeps no snapshot to go back to.
+        h.compile(f"{FLAGS} --ranks 2 --sync diloco --mix-every 2")
+        expect_text(h.start("--steps 5", status=1), "sample 16 of", "at step 3")
     for plan in h.plans(*plans):
         h.compile(f"{FLAGS} --momentum 0.9 {plan}")
         h.start("--steps 2 --save right")

@@ -13,6 +13,7 @@
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Evaluate.h"
 #include "dialects/NN/Import/Expr.h"
+#include "dialects/NN/Import/Importer.h"
 #include "dialects/NN/Import/TensorData.h"
 
 #include "llvm/ADT/STLExtras.h"
@@ -276,7 +277,12 @@ LogicalResult buildPow(NodeContext &c) {
   // A fixed exponent is a part of the formula even when it is an initializer.
   // Small ones become products, whose gradients exist at 0 and below.
   bool isScalar = c.type(1).getNumElements() == 1 && c.rank(1) <= c.rank(0);
-  const Constant *exponent = isScalar ? c.fixedInput(1) : b;
+  // A module's own parameter is trained there too, as in GeM pooling.
+  const Restoration &restored = c.getImporter().file.restoration;
+  const ModuleTensor *known = restored.find(c.input(1).name);
+  bool isTrained = known && known->isParameter &&
+                   !restored.untrained.contains(c.input(1).name);
+  const Constant *exponent = isScalar && !isTrained ? c.fixedInput(1) : b;
   if (c.hasFailed())
     return failure();
   Value x = c.operand(0);

@@ -61,35 +61,6 @@ def _average_pool(
     )
 
 
-def _unpool(
-    dims: int,
-    plain: Any,
-    input: Tensor,
-    indices: Tensor,
-    kernel_size: Any,
-    stride: Any = None,
-    **more: Any,
-) -> Tensor:
-    """Windows that share their maximum all get its gradient."""
-    result = plain(input, indices, kernel_size, stride, **more)
-    if all(
-        a <= b
-        for a, b in zip(
-            _by_axis(kernel_size, dims),
-            _by_axis(stride or kernel_size, dims),
-            strict=True,
-        )
-    ):
-        return result
-    zeros = (input - input.detach()).flatten(-dims)
-    return (
-        result.detach()
-        .flatten(-dims)
-        .scatter_add(-1, indices.flatten(-dims), zeros)
-        .view_as(result)
-    )
-
-
 def _add_product(
     plain: Any, input: Tensor, *args: Any, **kwargs: Any
 ) -> Tensor:
@@ -100,10 +71,6 @@ def _add_product(
         if not slot or "empty" not in str(slot.proxy.node.target):
             input = torch.zeros_like(input)
     return plain(input, *args, **kwargs)
-
-
-def _ldexp(_plain: Any, input: Tensor, other: Tensor) -> Tensor:
-    return input * 2.0**other
 
 
 def _logit(plain: Any, input: Tensor, eps: float | None = None) -> Tensor:
@@ -199,13 +166,8 @@ CORNER_CASES: dict[Any, Callable[..., Any]] = {
         getattr(F, f"avg_pool{n}d"): functools.partial(_average_pool, n)
         for n in (2, 3)
     },
-    **{
-        getattr(F, f"max_unpool{n}d"): functools.partial(_unpool, n)
-        for n in (1, 2, 3)
-    },
     **_both(_add_product, "addbmm", "addmm", "addmv", "addr", "baddbmm"),
     **_both(_extreme, "amax", "amin"),
-    **_both(_ldexp, "ldexp"),
     **_both(_logit, "logit"),
     torch.native_batch_norm: _with_statistics,
     torch.native_group_norm: _with_statistics,

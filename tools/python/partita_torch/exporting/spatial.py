@@ -5,6 +5,7 @@
 Each spelling takes the function that it replaces, and that one's arguments.
 """
 
+import functools
 import re
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -69,14 +70,18 @@ def _adaptive_pool(
 
 
 def _window_bounds(size: int, count: int) -> list[tuple[int, int]]:
-    return [(i * size // count, -(-(i + 1) * size // count)) for i in range(count)]
+    return [
+        (i * size // count, -(-(i + 1) * size // count)) for i in range(count)
+    ]
 
 
 def _windows(x: torch.Tensor, dim: int, count: int) -> torch.Tensor:
     """Puts the cells of each window behind `dim`. Short ones repeat their end."""
     bounds = _window_bounds(x.shape[dim], count)
     width = max(end - begin for begin, end in bounds)
-    rows = [min(begin + i, end - 1) for begin, end in bounds for i in range(width)]
+    rows = [
+        min(begin + i, end - 1) for begin, end in bounds for i in range(width)
+    ]
     cells = x.index_select(dim, torch.tensor(rows, device=x.device))
     return cells.unflatten(dim, (count, width))
 
@@ -144,18 +149,36 @@ def _max_pool_with_indices(
     return y, indices
 
 
+def _with_shared_maxima(
+    y: torch.Tensor,
+    x: torch.Tensor,
+    indices: torch.Tensor,
+    dims: int,
+    window: dict[str, Any],
+) -> torch.Tensor:
+    """Overlapping windows that share their maximum all get its gradient."""
+    kernel = _per_axis(window["kernel_size"], dims)
+    stride = _per_axis(window.get("stride") or kernel, dims)
+    if all(a <= b for a, b in zip(kernel, stride, strict=True)):
+        return y
+    places, zeros = indices.flatten(-dims), (x - x.detach()).flatten(-dims)
+    return y.detach().flatten(-dims).scatter_add(-1, places, zeros).view_as(y)
+
+
 def _max_unpool(
+    dims: int,
     function: Callable[..., torch.Tensor],
     input: torch.Tensor,
     indices: torch.Tensor,
-    *others: Any,
+    kernel_size: Any,
     **options: Any,
 ) -> torch.Tensor:
     """Each value goes to a cell of its own window, so no scatter is needed."""
-    y = function(input, indices, *others, **options)
+    options["kernel_size"] = kernel_size
+    y = function(input, indices, **options)
     version, kernel, sizes = vars(indices).get("_tiles", (None, [], ()))
     if version != indices._version or y.shape[-len(kernel) :] != sizes:
-        return y
+        return _with_shared_maxima(y, input, indices, dims, options)
     cells = torch.zeros((), dtype=torch.long, device=input.device)
     margins: list[int] = []
     for dim, width in enumerate(kernel, input.dim() - len(kernel)):
@@ -176,7 +199,7 @@ def _pools(dims: int) -> dict[object, Callable[..., Any]]:
         f"adaptive_avg_pool{dims}d": _adaptive_pool(dims, _window_means),
         f"adaptive_max_pool{dims}d": _adaptive_pool(dims, _window_maxima),
         f"max_pool{dims}d_with_indices": _max_pool_with_indices,
-        f"max_unpool{dims}d": _max_unpool,
+        f"max_unpool{dims}d": functools.partial(_max_unpool, dims),
     }
     return {getattr(functional, name): each for name, each in spellings.items()}
 
