@@ -273,6 +273,9 @@ private:
     // Rows of shards that have run out of samples are not used.
     row = builder.create<nn::MinOp>(
         loc, row, number(loc, double(nn::shapeOf(table)[axis.dim] - 1)));
+    // A look-up would gather the numbers of the rows from all shards.
+    if (table.getDefiningOp<nn::IotaOp>() && resized(table, axis) == type)
+      return row;
     row =
         builder.create<nn::CastOp>(loc, type.clone(builder.getI64Type()), row);
     return builder.create<nn::GatherOp>(loc, totalOf(table), row, axis.dim, 0);

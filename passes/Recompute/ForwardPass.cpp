@@ -85,6 +85,11 @@ void ForwardPass::addLayer(Operation *op, SymbolTable &symbols) {
       for (Value operand : producer->getOperands())
         if (!llvm::is_contained(sources, operand))
           sources.push_back(operand);
+    } else if (nn::ReadOp weight = dist::weightCastBy(producer)) {
+      // The calls of one module share the 16-bit copy of its weight.
+      auto variable = symbols.lookup<nn::VariableOp>(weight.getVariable());
+      if (!nn::isConstant(variable.getRole()))
+        sources.push_back(weight);
     }
   }
   for (Value result : op->getResults()) {

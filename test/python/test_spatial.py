@@ -104,7 +104,7 @@ def test_a_refused_model_is_not_computed():
     class Branch(nn.Linear):
         def forward(self, x):
             assert type(x) is not torch.Tensor, "it runs on real values"
-            return x if super().forward(x).sum() > 0 else -x
+            return x * float(super().forward(x).sum())
 
     with pytest.raises(InputError, match="a branch or a shape depends"):
         export(Branch(3, 3), torch.ones(2, 3), "model.onnx")

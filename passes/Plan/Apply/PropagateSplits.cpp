@@ -94,6 +94,16 @@ private:
     if (read == inputs.end())
       return;
     Layout ofRead = toLayout(gridAttr, layouts.lookup(*read));
+    // So must the check of an assumption, whose result no layer asks for.
+    int samples = *nn::batchDimOf(*read);
+    for (Value check : function.getOps<nn::NoteViolationOp>()) {
+      if (!isOpen(check) ||
+          nn::shapeOf(check) != nn::shapeOf(*read).slice(samples, 1))
+        continue;
+      Layout layout = Layout::replicated(1);
+      layout.dims[0] = ofRead.dims[samples];
+      make(check, toAttr(context, gridAttr, layout));
+    }
     for (BlockArgument input : inputs) {
       if (!isOpen(input) || !input.use_empty())
         continue;

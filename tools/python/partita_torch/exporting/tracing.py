@@ -293,8 +293,9 @@ class Tracer:
             return self.select(root._call_impl(*args, **kwargs))
 
         def evaluate() -> Tensors:
-            enter_evaluation(root, (), lessons)
-            return run()
+            with mock.patch.dict(_BUFFER_HOOKS, clear=True):
+                enter_evaluation(root, (), lessons)
+                return run()
 
         state = StateTracker(root, real, self._meet, lessons, omissions)
         stops = GradientStops()
