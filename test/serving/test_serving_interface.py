@@ -131,7 +131,7 @@ def test_time_first():
 def test_the_advice_for_a_missing_operator_works():
     net = Net(x=["N", 4])
     scores = net.linear("x", 4, 3)
-    found = [net.NonZero(net.Greater(scores, i / 4)) for i in range(3)]
+    found = [net.Unique(net.Greater(scores, i / 4)) for i in range(3)]
     net.GatherND(scores, net.Transpose(net.Concat(*found, axis=1)))
     net.save()
     said = lint(status=1)
