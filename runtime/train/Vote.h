@@ -46,7 +46,8 @@ struct Fault {
   explicit operator bool() const { return step != INT64_MAX; }
 
   std::int64_t step = INT64_MAX;
-  /// By kind, these are two errors, the loss in words, and the gradient's name.
+  /// Each Kind has a text: a whole message for a file or an assumption, the
+  /// value of a loss in words, and the name of a gradient.
   std::array<std::string, 4> texts;
 };
 

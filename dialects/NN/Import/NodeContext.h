@@ -49,7 +49,7 @@ constexpr size_t kTripLimit = 16384;
 /// `nothing` is an empty optional value.
 enum class ValueKind { tensor, sequence, nothing, selection };
 
-/// What a value is whose size follows from a mask.
+/// These are the kinds of values whose size depends on a mask.
 enum class Selected {
   /// The result of NonZero, and its transpose.
   coordinates,

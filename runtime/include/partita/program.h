@@ -423,7 +423,7 @@ struct Program {
   /// Further results of `eval()`, whose rows are summed over the samples: the
   /// model's own metrics, and the counts of a segmentation by class.
   std::vector<Tensor> evalSums;
-  /// What the graph relies on, in words that follow "the model assumes".
+  /// Each text completes the sentence "the model assumes ..." in an error.
   std::vector<std::string> assumptions;
 
   /// Samples that the inputs hold, over all ranks.
