@@ -252,8 +252,10 @@ ProductPtr Problem::byOneDnn() const {
   if (!conv || (isHalf && conv->isReference()))
     return nullptr;
   // Without AVX-512, oneDNN's filter gradients reach 30 to 60 % of its sgemm.
+  // With it, strided ones reach 60 to 80 %.
+  bool isStrided = elementsOf(sizes.strides) > 1 && sizes.inChannels >= 32;
   if (sizes.channelsLast && pass == ConvPass::filterGrad && !isHalf &&
-      conv->implementation.find("avx512") == std::string::npos)
+      (isStrided || conv->implementation.find("avx512") == std::string::npos))
     if (ProductPtr product = preparePatchGrad(sizes))
       return product;
   if (conv->isReference())

@@ -22,11 +22,12 @@ namespace partita::kernels {
 inline std::int64_t offsetOf(std::int64_t index, const Dims &sizes,
                              const Dims &strides) {
   std::int64_t offset = 0;
-  for (std::size_t i = sizes.size(); i-- > 0;) {
+  // A division takes as long as a short row, and the first axis needs none.
+  for (std::size_t i = sizes.size(); i-- > 1;) {
     offset += index % sizes[i] * strides[i];
     index /= sizes[i];
   }
-  return offset;
+  return sizes.empty() ? 0 : offset + index * strides[0];
 }
 
 /// Calls visit(offset) for every element of a tensor in row-major order. `axis`

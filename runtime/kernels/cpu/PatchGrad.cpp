@@ -107,6 +107,16 @@ void PatchGrad::run(const void *x, const void *dy, const float *,
 }
 
 ProductPtr kernels::preparePatchGrad(const ConvSizes &sizes) {
+  // A signal is an image of one column.
+  if (sizes.in.size() == 1) {
+    ConvSizes image = sizes;
+    for (Dims *each :
+         {&image.in, &image.kernel, &image.strides, &image.dilations})
+      each->push_back(1);
+    image.padLow.push_back(0);
+    image.padHigh.push_back(0);
+    return preparePatchGrad(image);
+  }
   // With few filters the copy costs more than the product.
   if (sizes.in.size() != 2 || sizes.groups != 1 || sizes.dilations[1] != 1 ||
       sizes.outChannels < 32)

@@ -50,8 +50,15 @@ static std::unique_ptr<Kernel::State> prepare(const Dims &shape,
     }
   }
   for (std::size_t i = 0; i < axis; ++i) {
-    state->outer.push_back(sizes[i]);
-    state->outerStrides.push_back(strides[i] * steps[i]);
+    std::int64_t stride = strides[i] * steps[i];
+    // Each axis that is not merged costs a division for each row.
+    if (i > 0 && state->outerStrides.back() == sizes[i] * stride) {
+      state->outer.back() *= sizes[i];
+      state->outerStrides.back() = stride;
+    } else {
+      state->outer.push_back(sizes[i]);
+      state->outerStrides.push_back(stride);
+    }
     state->start += strides[i] * starts[i];
     state->rows *= sizes[i];
   }

@@ -82,6 +82,13 @@ static std::unique_ptr<Kernel::State> prepare(const char *kernel,
 // Strips
 //===----------------------------------------------------------------------===//
 
+/// Returns e^x. Masked and peaked scores give 0, and a product that underflows
+/// takes a hundred cycles on some processors.
+PARTITA_INLINE static float powerOf(float x) {
+  bool vanishes = x < -104.0f;
+  return fastExp(vanishes ? 0.0f : x) * (vanishes ? 0.0f : 1.0f);
+}
+
 /// The largest of `count` contiguous values; NaN where one is NaN.
 static float maximumOf(const float *x, std::int64_t count) {
   float best = -std::numeric_limits<float>::infinity();
@@ -95,18 +102,21 @@ static float maximumOf(const float *x, std::int64_t count) {
 }
 
 /// What e^x is taken of: a maximum of -infinity would make NaN of an axis
-/// without anything finite, as it should; nothing else is special.
+/// without anything finite, as it should; nothing else is special. The powers
+/// go to `kept`, if there is one.
 static void spreadOf(const SoftmaxState &sizes, const float *x,
-                     std::int64_t width, Spread &spread) {
+                     std::int64_t width, Spread &spread,
+                     float *kept = nullptr) {
   if (sizes.inner == 1) {
     float maximum = maximumOf(x, sizes.axis);
     LongSum sum;
     for (std::int64_t begin = 0; begin < sizes.axis; begin += kChunk) {
-      float powers[kChunk];
+      float chunk[kChunk];
+      float *powers = kept ? kept + begin : chunk;
       std::int64_t count = std::min(kChunk, sizes.axis - begin);
 #pragma omp simd
       for (std::int64_t i = 0; i < count; ++i)
-        powers[i] = fastExp(x[begin + i] - maximum);
+        powers[i] = powerOf(x[begin + i] - maximum);
       sum.add(count, [](Vector v) { return v; }, powers);
     }
     spread.maximum[0] = maximum;
@@ -126,9 +136,13 @@ static void spreadOf(const SoftmaxState &sizes, const float *x,
   double sums[kStrip] = {};
   for (std::int64_t c = 0; c < sizes.axis; ++c) {
     const float *row = x + c * sizes.inner;
+    float strip[kStrip];
+    float *powers = kept ? kept + c * sizes.inner : strip;
 #pragma omp simd
-    for (std::int64_t i = 0; i < width; ++i)
-      sums[i] += fastExp(row[i] - spread.maximum[i]);
+    for (std::int64_t i = 0; i < width; ++i) {
+      powers[i] = powerOf(row[i] - spread.maximum[i]);
+      sums[i] += powers[i];
+    }
   }
   for (std::int64_t i = 0; i < width; ++i)
     spread.sum[i] = static_cast<float>(sums[i]);
@@ -179,7 +193,8 @@ void Softmax::operator()(Stream &stream, const float *x, float *y) const {
     sizes.forEachStrip([&](std::int64_t offset, std::int64_t,
                            std::int64_t width) {
       Spread spread;
-      spreadOf(sizes, x + offset, width, spread);
+      spreadOf(sizes, x + offset, width, spread,
+               sizes.log ? nullptr : y + offset);
       float other[kStrip] = {};
       for (std::int64_t i = 0; i < width; ++i)
         other[i] = sizes.log ? std::log(spread.sum[i]) : 1.0f / spread.sum[i];
@@ -187,10 +202,9 @@ void Softmax::operator()(Stream &stream, const float *x, float *y) const {
         return walkStrip(
             sizes, x + offset, y + offset, width, spread.maximum, other,
             [](float shifted, float logSum) { return shifted - logSum; });
-      walkStrip(sizes, x + offset, y + offset, width, spread.maximum, other,
-                [](float shifted, float inverse) {
-                  return fastExp(shifted) * inverse;
-                });
+      static constexpr float kNoShift[kStrip] = {};
+      walkStrip(sizes, y + offset, y + offset, width, kNoShift, other,
+                [](float power, float inverse) { return power * inverse; });
       for (std::int64_t i = 0; sizes.safe && i < width; ++i)
         if (spread.maximum[i] == -std::numeric_limits<float>::infinity())
           clearRow(sizes, y + offset + i);
@@ -245,7 +259,7 @@ void SoftmaxGrad::operator()(Stream &stream, const float *y, const float *dy,
         return stripGrad(
             sizes, y + offset, dy + offset, dx + offset, width,
             [](auto, auto dy) { return dy; },
-            [](float y, float dy, float sum) { return dy - fastExp(y) * sum; });
+            [](float y, float dy, float sum) { return dy - powerOf(y) * sum; });
       stripGrad(
           sizes, y + offset, dy + offset, dx + offset, width,
           [](auto y, auto dy) { return y * dy; },
@@ -309,7 +323,7 @@ void CrossEntropyGrad::operator()(Stream &stream, const float *logits,
               factor[i] = scale / spread.sum[i];
             walkStrip(sizes, logits + offset, dlogits + offset, width,
                       spread.maximum, factor, [](float shifted, float factor) {
-                        return fastExp(shifted) * factor;
+                        return powerOf(shifted) * factor;
                       });
           }
           for (std::int64_t i = 0; i < width; ++i) {

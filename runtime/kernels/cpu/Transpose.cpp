@@ -8,7 +8,8 @@
 //
 // Axes that stay neighbours are merged. Then either rows are copied whole, or
 // the axis that is contiguous in x and the one that is contiguous in y are
-// walked in square tiles, so that both sides use whole cache lines.
+// walked in square tiles, so that both sides use whole cache lines. Short axes
+// at the end of y are walked by a table, which saves their loops and divisions.
 //
 //===----------------------------------------------------------------------===//
 
@@ -28,6 +29,9 @@ using Word = std::uint32_t;
 /// Rows and columns that a thread transposes at a time.
 constexpr std::int64_t kBlock = 64;
 
+/// A table has at most so many entries.
+constexpr std::int64_t kMostPieces = 256;
+
 struct TransposeState final : Kernel::State {
   void copyRows(const Word *x, Word *y) const;
   void copyTiles(const Word *x, Word *y) const;
@@ -36,6 +40,8 @@ struct TransposeState final : Kernel::State {
   /// of x or, where rows are copied, the last but one of y.
   std::int64_t width = 1, widthStride = 1;
   std::int64_t height = 1, heightStride = 0, heightStrideInY = 0;
+  /// Where rows are copied, each step of `height` takes those at these offsets.
+  Dims pieces = {0};
   /// The remaining axes in the order of y.
   Dims outer, outerStrides, outerStridesInY;
   std::int64_t outerCount = 1;
@@ -61,18 +67,35 @@ static std::unique_ptr<Kernel::State> prepare(const Dims &shape,
       strides.push_back(inX[axis]);
     }
   }
-  Dims inY = rowMajorStrides(sizes);
   auto state = std::make_unique<TransposeState>();
-  std::size_t rank = sizes.size();
-  if (rank == 0)
+  if (sizes.empty())
     return state;
+  // Tiles that would be mostly empty become rows of one element.
+  auto contiguous = std::find(strides.begin(), strides.end(), 1);
+  if (strides.back() != 1 && contiguous != strides.end() &&
+      sizes.back() * sizes[contiguous - strides.begin()] <= 4 * kLanes) {
+    sizes.push_back(1);
+    strides.push_back(1);
+  }
+  Dims inY = rowMajorStrides(sizes);
+  while (strides.back() == 1 && sizes.size() > 2 &&
+         inY.end()[-3] <= kMostPieces) {
+    Dims pieces;
+    for (std::int64_t i = 0; i < sizes.end()[-2]; ++i)
+      for (std::int64_t offset : state->pieces)
+        pieces.push_back(i * strides.end()[-2] + offset);
+    state->pieces = pieces;
+    for (Dims *each : {&sizes, &strides, &inY})
+      each->erase(each->end() - 2);
+  }
+  std::size_t rank = sizes.size();
   state->width = sizes.back();
   state->widthStride = strides.back();
   std::size_t other = rank - 1;
   if (rank > 1) {
     other = rank - 2;
     for (std::size_t i = 0; i + 1 < rank; ++i)
-      if (strides[i] == 1)
+      if (strides[i] == 1 && strides.back() != 1)
         other = i;
     state->height = sizes[other];
     state->heightStride = strides[other];
@@ -89,8 +112,25 @@ static std::unique_ptr<Kernel::State> prepare(const Dims &shape,
   return state;
 }
 
+static void copyPieces(const Word *x, const Dims &offsets, std::int64_t width,
+                       Word *y) {
+  if (width == 1) {
+    for (std::int64_t offset : offsets)
+      *y++ = x[offset];
+    return;
+  }
+  auto *to = reinterpret_cast<float *>(y);
+  for (std::int64_t offset : offsets) {
+    const auto *from = reinterpret_cast<const float *>(x + offset);
+    forEachVector(width, [&](std::int64_t i, auto lanes) {
+      store(to + i, load(from + i, lanes), lanes);
+    });
+    to += width;
+  }
+}
+
 void TransposeState::copyRows(const Word *x, Word *y) const {
-  parallelFor(outerCount * height, width,
+  parallelFor(outerCount * height, width * std::int64_t(pieces.size()),
               [&](std::int64_t begin, std::int64_t end, int) {
                 while (begin < end) {
                   std::int64_t block = begin / height, first = begin % height;
@@ -98,8 +138,8 @@ void TransposeState::copyRows(const Word *x, Word *y) const {
                   const Word *from = x + offsetOf(block, outer, outerStrides);
                   Word *to = y + offsetOf(block, outer, outerStridesInY);
                   for (std::int64_t i = first; i < last; ++i)
-                    std::copy_n(from + i * heightStride, width,
-                                to + i * heightStrideInY);
+                    copyPieces(from + i * heightStride, pieces, width,
+                               to + i * heightStrideInY);
                   begin += last - first;
                 }
               });

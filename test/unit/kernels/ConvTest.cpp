@@ -318,6 +318,7 @@ TEST_F(Conv, strided_with_many_filters) {
   check(
       convSizes({3, 40, 23, 25}, {32, 40, 3, 3}, {2, 2}, {2, 1}, {1, 4, 0, 1}));
   check(convSizes({2, 8, 7, 7}, {48, 8, 1, 1}, {2, 2}));
+  check(convSizes({2, 33, 41}, {34, 33, 3}, {2}, {2}, {3, 1}));
 }
 
 #ifdef PARTITA_TEST_CUDA

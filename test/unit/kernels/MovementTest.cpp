@@ -113,6 +113,9 @@ TEST_F(Movement, transposes_of_other_ranks) {
   }
   checkTranspose({2, 3, 2, 3, 2}, {4, 2, 0, 3, 1});
   checkTranspose({0, 3}, {1, 0});
+  // Patches and blocks end in short axes.
+  checkTranspose({3, 40, 2, 16, 2}, {0, 1, 3, 2, 4});
+  checkTranspose({2, 3, 9, 8, 5, 8}, {0, 2, 4, 1, 5, 3});
   // Attention heads: [batch, time, heads, size].
   checkTranspose({2, 9, 4, 8}, {0, 2, 1, 3});
   checkTranspose({2, 4, 9, 8}, {0, 1, 3, 2});
