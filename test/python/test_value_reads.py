@@ -237,6 +237,16 @@ def test_what_is_bound_to_change_is_not_assumed(forward):
         export(module, torch.randn(4, 4), "model.onnx", dynamic_batch=False)
 
 
+def test_the_search_takes_an_assumption_of_eval_mode_alone():
+    module = Layers(lambda m, x: m.a(x if m.training or (x < 50).all() else -x))
+    export(module, torch.randn(4, 4), "model.onnx")
+    flags = f"{FLAGS} --ranks 2 --emit schedule"
+    expect_text(
+        run("partita", "compile", "model.onnx", *flags.split()),
+        "nn.note_violation",
+    )
+
+
 def test_a_further_output_brings_no_assumption():
     module = Layers(lambda m, x: (m.a(x), x[x > -50]))
     export(module, torch.randn(4, 4), "model.onnx")

@@ -96,6 +96,8 @@ static DenseSet<Attribute> variablesOf(func::FuncOp function) {
 OwningOpRef<ModuleOp> RepeatedBlocks::keep(int kept) const {
   auto trained = step->getParentOfType<ModuleOp>();
   OwningOpRef<ModuleOp> module = trained.cloneWithoutRegions();
+  // Some of these may be checked only in what is left out.
+  module.get()->removeAttr(nn::kAssumptionsAttr);
   Block &body = module->getBodyRegion().emplaceBlock();
   auto copy = cast<func::FuncOp>(step->clone());
   body.push_back(copy);

@@ -114,6 +114,8 @@ void Trials::simulate(ArrayRef<Candidate *> candidates, bool isComplete) {
   if (!step) {
     // The other functions decide nothing and take time.
     step = trained.cloneWithoutRegions();
+    // Some of these may be checked in evaluation alone.
+    step.get()->removeAttr(nn::kAssumptionsAttr);
     Block &body = step->getBodyRegion().emplaceBlock();
     for (mlir::Operation &op : trained.getOps())
       if (auto function = dyn_cast<func::FuncOp>(op);
