@@ -9,6 +9,7 @@ partita_add_passes(Fuse
   FuseResiduals.cpp
   LogitChain.cpp
   LowerNormalize.cpp
+  MergeTransposes.cpp
   PropagateLayouts.cpp
   RowRegion.cpp
   RowWise.cpp

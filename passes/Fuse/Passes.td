@@ -169,6 +169,34 @@ def FoldViews : Pass<"partita-fold-views", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def MergeTransposes : Pass<"partita-merge-transposes", "::mlir::ModuleOp"> {
+  let summary = "make one copy of a chain of transposes and reshapes";
+  let description = [{
+    What: two transposes with only reshapes between them become one, of the
+    factors of their dimensions. Where they undo each other, a reshape is left.
+
+    Needs: nn operations on tensors.
+
+    Holds afterwards: the same values.
+
+    Example:
+
+    ```mlir
+    func.func @predict(%x: tensor<4x6x8xf32>) -> tensor<2x4x3x8xf32> {
+      %0 = nn.transpose %x {permutation = array<i64: 2, 0, 1>} : tensor<4x6x8xf32>
+      %1 = nn.reshape %0 : tensor<8x4x6xf32> -> tensor<8x4x3x2xf32>
+      %2 = nn.transpose %1 {permutation = array<i64: 3, 1, 2, 0>} : tensor<8x4x3x2xf32>
+      return %2 : tensor<2x4x3x8xf32>
+    }
+    ```
+    becomes one transpose of a `tensor<12x2x8xf32>` by (1, 0, 2).
+
+    Refuses: nothing. Left as they are: chains whose steps have other readers,
+    whose dimensions do not divide each other, or that need over six factors.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def FuseResiduals : Pass<"partita-fuse-residuals", "::mlir::ModuleOp"> {
   let summary = "let layer norms add the residual connection";
   let description = [{

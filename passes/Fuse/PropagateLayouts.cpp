@@ -93,6 +93,32 @@ bool reshardWantsChannelsLast(Operation *reshard, bool forGpus) {
          wasChannelsLast(reshard->getOperand(0));
 }
 
+/// True if `value` comes from the forward pass, or by a few point-wise
+/// operations from such values alone, as the mask of an activation's gradient.
+bool isActivation(Value value, int depth = 3) {
+  Operation *op = value.getDefiningOp();
+  if (!op || isForward(op) || isRecomputed(op) ||
+      op->hasAttr(kRematerializedAttr) || isa<ConstantOp>(op))
+    return true;
+  return depth > 0 && isa<PointwiseOpInterface>(op) &&
+         llvm::all_of(op->getOperands(), [&](Value operand) {
+           return isActivation(operand, depth - 1);
+         });
+}
+
+/// True for a gradient that reads an activation which exists with its channels
+/// first only. To transpose the gradient once is cheaper than each activation.
+bool followsChannelsFirst(Operation *op) {
+  return !isActivation(op->getResult(0)) &&
+         llvm::any_of(op->getOperands(), [&](Value operand) {
+           return shapeOf(operand) == shapeOf(op->getResult(0)) &&
+                  isActivation(operand) &&
+                  !isa_and_nonnull<TransposeOp, BroadcastOp, ConstantOp>(
+                      operand.getDefiningOp()) &&
+                  llvm::none_of(operand.getUsers(), llvm::IsaPred<TransposeOp>);
+         });
+}
+
 /// Moves the transposes behind convolutions past one operation.
 class LayoutChange {
 public:
@@ -111,7 +137,8 @@ public:
         .Case<MaxPoolOp, MaxPoolGradOp, AvgPoolOp, AvgPoolGradOp>(
             [&](auto) { convertLayer(); })
         .Case<PointwiseOpInterface, BroadcastOp>([&](auto) {
-          if (shapeOf(op->getResult(0)).size() == rank)
+          if (shapeOf(op->getResult(0)).size() == rank &&
+              !followsChannelsFirst(op))
             convert(op->getNumOperands());
         })
         .Case<ReduceOp, VarianceOp>([&](auto each) { convertReduction(each); })

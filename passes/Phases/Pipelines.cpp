@@ -126,6 +126,9 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
     addRewrite(manager, file, std::move(pass), byDefault);
   };
+  auto allows = [&](StringRef rewrite) {
+    return !file || StringRef(file->rewrites).contains(rewrite);
+  };
   add(createFoldTransposes(), mayRewrite);
   add(createTrimSpectra(), true);
   add(createSplitProjections(), splits);
@@ -137,7 +140,9 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   };
   // A --split rule could name one of the nodes that this removes.
   add(createStandardizeLayers(), options.fuseLayers && options.splits.empty());
-  add(createUnmergeBatch({ranksFor(simplify::kUnmergedRows)}), mayRewrite);
+  add(createUnmergeBatch({ranksFor(simplify::kUnmergedRows),
+                          allows(simplify::kUnmergedReductions)}),
+      mayRewrite);
   // Before gradients are taken of what overflows.
   manager.addPass(createStabilizeNumerics());
   FuseLayersOptions layers;
@@ -145,10 +150,8 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   for (const plan::SplitRule &rule : options.splits)
     named.push_back(rule.pattern);
   layers.keep = named;
-  layers.attentionTerms =
-      !file || StringRef(file->rewrites).contains(simplify::kAttentionTerms);
-  layers.groupNorms =
-      !file || StringRef(file->rewrites).contains(nn::kGroupNormRewrite);
+  layers.attentionTerms = allows(simplify::kAttentionTerms);
+  layers.groupNorms = allows(nn::kGroupNormRewrite);
   add(createFuseLayers(layers, options.onLayerFound),
       mayRewrite && options.fuseLayers);
   // A --split rule could name one of the nodes that this removes.
@@ -301,6 +304,7 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // When it is known which tensors training stores, and which evaluation does.
   manager.addPass(createChunkInference());
   // When no pass divides the tokens any more.
+  manager.addPass(createMergeTransposes());
   manager.addPass(createShareSorts());
   // Last, so that a shard keeps the layouts, types and fusions of one device.
   manager.addPass(createSplitHalos());

@@ -43,7 +43,10 @@ def UnmergeBatch : Pass<"partita-unmerge-batch", "::mlir::ModuleOp"> {
   }];
   let options = [
     Option<"ranks", "ranks", "int64_t", "1",
-           "leave the rows of batches of so many samples or more; 0: none">
+           "leave the rows of batches of so many samples or more; 0: none">,
+    Option<"reductions", "reductions", "bool", "true",
+           "unmerge a reduction to a matrix too, as that of a layer norm; off "
+           "for a plan whose `rewrites` lack `unmerged-reductions`">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }

@@ -28,6 +28,9 @@ constexpr llvm::StringLiteral kIndexBuffers = "index-buffers";
 /// Is listed like a pass if the rows of matrices were unmerged from the batch.
 constexpr llvm::StringLiteral kUnmergedRows = "unmerged-rows";
 
+/// Is listed like a pass if a reduction to such a matrix was unmerged alone.
+constexpr llvm::StringLiteral kUnmergedReductions = "unmerged-reductions";
+
 /// The names of the passes that have changed `module`, separated by commas.
 llvm::StringRef rewritesOf(mlir::ModuleOp module);
 

@@ -147,20 +147,31 @@ struct UnmergeBatchPass : partita::impl::UnmergeBatchBase<UnmergeBatchPass> {
     if (failed(verifyFunctions(module)))
       return signalPassFailure();
     std::vector<LoopExpansion> expansions;
+    bool hasRows = false, hasReductions = false;
     for (auto function : module.getOps<func::FuncOp>()) {
       BatchFactors batches(function);
       // Experts are routed by the rows of all tokens.
       int64_t sharing =
           function.getOps<RoutedMatmulOp>().empty() ? ranks.getValue() : 1;
       for (Operation &op : function.front())
-        if (std::optional<Factor> batch = batches.inLoopsOf(&op))
-          if (LoopExpansion expansion(&op, *batch);
-              expansion.isWorthwhile(sharing))
+        if (std::optional<Factor> batch = batches.inLoopsOf(&op)) {
+          LoopExpansion expansion(&op, *batch);
+          if (expansion.isWorthwhile(sharing)) {
+            hasRows |= expansion.isOfRows();
             expansions.push_back(std::move(expansion));
+          } else if (reductions && isa<ReduceOp>(op) &&
+                     expansion.isWorthwhile(/*ranks=*/0)) {
+            // Its operand is unmerged, and a reshape would hide a layer norm.
+            hasReductions = true;
+            expansions.push_back(std::move(expansion));
+          }
+        }
     }
     if (expansions.empty())
       return;
-    if (llvm::any_of(expansions, std::mem_fn(&LoopExpansion::isOfRows)))
+    if (hasReductions)
+      noteRewrite(module, simplify::kUnmergedReductions);
+    if (hasRows)
       noteRewrite(module, simplify::kUnmergedRows);
     for (LoopExpansion &expansion : expansions)
       expansion.apply();

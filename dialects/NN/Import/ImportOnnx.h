@@ -85,7 +85,12 @@ struct ImportOptions {
   /// Resizes and unfolds are imported for nn.remap, and one-hot scatters as
   /// selections. Otherwise they are matmuls, slices and scatters.
   bool remapIndices = true;
+  /// A scatter that replaces every element is imported as its updates.
+  bool foldOverwrites = true;
 };
+
+/// Is listed among a module's rewrites if `foldOverwrites` has had an effect.
+inline constexpr llvm::StringLiteral kOverwriteRewrite = "overwrites";
 
 /// Tensors that have one role for one reason.
 struct RoleGroup {

@@ -228,6 +228,13 @@ Expr IndexMap::reduce(ReduceKind kind, Expr updates) const {
 }
 
 Expr IndexMap::replace(Expr x, Expr updates) const {
+  // PyTorch writes this for an operation in place on a slice that takes all.
+  if (NodeContext &c = x.context();
+      c.options.foldOverwrites && data.indexed.empty() &&
+      positions.tableShape() == data.tableShape()) {
+    c.noteRewrite(kOverwriteRewrite);
+    return data.fromTable(positions.toTable(updates));
+  }
   // Each row finds the number of its last update and fetches that.
   Shape own = positions.sizes(positions.indexed),
         batch = data.sizes(data.batch);

@@ -70,6 +70,11 @@ static Model readFile(MLIRContext &context, StringRef path,
         loss.consume_front("output:") ? loss.str() : options.pipeline.output;
     options.import.fuseRecurrent = fusesRecurrentLayers(options.pipeline);
     options.import.remapIndices = remapsIndices(options.pipeline);
+    // A plan or a --split rule could name the scatter.
+    options.import.foldOverwrites = options.pipeline.splits.empty();
+    if (std::optional<plan::Plan> plan = options.pipeline.givenPlan())
+      options.import.foldOverwrites =
+          StringRef(plan->rewrites).contains(nn::kOverwriteRewrite);
     model.module = nn::importOnnx(context, path, options.import, model.report);
     if (!model.module)
       return model;
