@@ -22,7 +22,7 @@ NOT_COMPARED = {
 }
 
 
-def expect_right(h, chooses):
+def expect_right(h, chooses, count=3):
     # The import would forbid the other tests of this process to set flags.
     with mock.patch("torch.backends.disable_global_flags"):
         from torch.testing._internal.common_methods_invocations import op_db
@@ -31,7 +31,7 @@ def expect_right(h, chooses):
     for i, info in enumerate(op_db):
         if chooses(i, info.full_name) and info.full_name not in NOT_COMPARED:
             good, refused = opinfo.sort_out(
-                opinfo.samples_of(info, count=3, seed=0)
+                opinfo.samples_of(info, count, seed=0)
             )
             accepted += good
             problems += [
@@ -55,6 +55,20 @@ def test_corners(h):
             name.rpartition(".")[2] in names and "masked" not in name
         ),
     )
+
+
+@forms("cpu")
+def test_squeeze(h):
+    expect_right(h, lambda _, name: name == "squeeze", count=12)
+
+
+@forms(full="cpu")
+def test_more_samples_of_common_operators(h):
+    names = """__getitem__ argmax cat chunk clamp cumsum diagonal einsum expand flatten flip index_add
+        index_select logsumexp masked_fill matmul mean movedim narrow permute repeat reshape roll select
+        slice_scatter sort split stack std sum t transpose tril unbind unflatten unfold unsqueeze var where
+        """.split()
+    expect_right(h, lambda _, name: name in names, count=16)
 
 
 @forms(full="cpu")

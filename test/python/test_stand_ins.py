@@ -186,3 +186,22 @@ def test_a_long_transcript_keeps_its_accuracy(h):
     h.compile("--batch 4 --loss output:y")
     module.double()(*data.values()).backward()
     np.testing.assert_allclose(h.gradients()["w"], module.w.grad, atol=3e-4)
+
+
+def test_matchings_that_numpy_joins_and_ties_pass_the_rehearsal(capsys):
+    def forward(m, x):
+        costs = (x[:, :, None] * m.w).sin()
+        rows = np.concatenate(
+            [linear_sum_assignment(each.detach())[1] for each in costs]
+        )
+        tied = (x.repeat(1, 8) > 0).float().topk(3)[1]
+        return (m.w[torch.as_tensor(rows)].view_as(x) * x).sum(
+            1
+        ) * tied.float().mean(1)
+
+    module = Model(forward, w=nn.Parameter(torch.randn(6)))
+    with pytest.warns(match="one batch size only"):
+        partita_torch.export(
+            module, torch.randn(4, 4), "model.onnx", rehearse=True
+        )
+    expect_text(capsys.readouterr().out, "rehearsed 2 steps")

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from typing import Any
 
 import torch
+from onnxscript import FLOAT
+from onnxscript import opset18 as op
 from torch import Tensor
 from torch.fx.experimental.proxy_tensor import get_proxy_mode, get_proxy_slot
 from torch.nn import functional as F
@@ -151,6 +153,16 @@ def _attention(plain: Any, *args: Any, **kwargs: Any) -> Tensor:
     if mask is not None and mask.requires_grad:
         return result.clone(memory_format=torch.contiguous_format)
     return result
+
+
+def squeeze_if_one(x: FLOAT, dim: int) -> FLOAT:
+    """PyTorch keeps a dimension of another size, where ONNX fails."""
+    shape: Any = x.shape
+    return (
+        op.Squeeze(x, [dim])
+        if len(shape) and shape[dim] == 1
+        else op.Identity(x)
+    )
 
 
 def _both(

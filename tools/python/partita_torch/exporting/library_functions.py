@@ -19,7 +19,7 @@ import torch
 
 from .detection_loss import image_loss
 from .image_positions import rope_index
-from .matching import linear_sum_assignment
+from .matching import concatenate, linear_sum_assignment
 from .source_lines import calling_frame
 from .spec_augment import mask_spans
 from .value_reads import ValueReads
@@ -88,6 +88,7 @@ def library_stand_ins(
         [
             *_of_draws(),
             (_loaded(), "linear_sum_assignment", linear_sum_assignment),
+            ([np], "concatenate", concatenate),
             (criteria, "forward", functools.partial(image_loss, reads)),
             (
                 [

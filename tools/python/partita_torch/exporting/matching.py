@@ -8,6 +8,7 @@ import torch
 
 from ..errors import InputError
 from .operators import linear_assignment
+from .source_lines import calling_frame
 
 
 def match(
@@ -33,6 +34,19 @@ def match(
     return linear_assignment(
         rows if valid is None else rows.where(valid[..., None], 0)
     )
+
+
+def concatenate(plain: Any, arrays: Any, *args: Any, **more: Any) -> Any:
+    """Stands in for NumPy's function, to which a model may hand its matchings."""
+    frame = calling_frame()
+    if (
+        frame
+        and "linear_sum_assignment" in frame.f_globals
+        and len(arrays)
+        and all(map(torch.is_tensor, arrays))
+    ):
+        return torch.concatenate(list(arrays), *args, **more)
+    return plain(arrays, *args, **more)
 
 
 def linear_sum_assignment(

@@ -13,6 +13,7 @@ import torch
 from ..errors import InputError
 from .autocast import mark_autocast
 from .channels_last import keep_channels_last
+from .corner_cases import squeeze_if_one
 from .decompositions import further_decompositions
 from .dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from .evaluation import add_eval_mode
@@ -103,7 +104,8 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
             optimize=False,
             verbose=False,
             custom_translation_table={
-                torch.ops.aten.bernoulli.p: bernoulli_as_dropout
+                torch.ops.aten.bernoulli.p: bernoulli_as_dropout,
+                torch.ops.aten.squeeze.dim: squeeze_if_one,
             },
         )
     assert program is not None and program.exported_program is not None

@@ -81,6 +81,18 @@ def _fixed_draw(add: Editor, node: ir.Node) -> Any:
     return add("CastLike", drawn, like)
 
 
+def _first_of_equals(
+    x: torch.Tensor,
+    k: int,
+    dim: int = -1,
+    largest: bool = True,
+    sorted: bool = True,
+) -> Any:
+    """PyTorch's top-k may take any of equal elements, and a program's takes the first."""
+    ordered = x.sort(dim=dim, descending=largest, stable=True)
+    return tuple(each.narrow(dim, 0, k).clone() for each in ordered)
+
+
 class _Respelling(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
     def __torch_function__(
         self,
@@ -105,6 +117,8 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
         if kwargs.get("dtype") in (torch.float16, torch.bfloat16):
             kwargs = kwargs | {"dtype": torch.float32}
         draws = torch.Tag.nondeterministic_seeded in operator.tags
+        if operator is aten.topk.default and args[0].dim():
+            return _first_of_equals(*args, **kwargs)
         if kind is aten.native_dropout_backward:
             return args[0].clone()
         if not draws or re.search("attention|rnn|lstm", str(kind)):
