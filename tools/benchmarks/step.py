@@ -7,8 +7,8 @@
 """A training step of full-size models, against PyTorch eager and torch.compile.
 
 All sides train the same weights on the same samples, in fp32 with AdamW, and
-must agree on the first loss. PyTorch gets channels_last and its fused
-optimizer. The sides take turns, so that other load meets all alike; a round
+must agree on the first loss. PyTorch gets its fused optimizer, and channels_last
+unless a drawn model is faster without. The sides take turns, so that other load meets all alike; a round
 counts its fastest step, and the tables give the median of the rounds.
 
 Memory is the peak resident size of each side's process. The share of the matmul
@@ -32,6 +32,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import step_draw
 import step_models
 import step_report
 from step_report import Result
@@ -247,6 +248,8 @@ def run(arguments: argparse.Namespace) -> None:
             with Torch(arguments.folder, threads, "rate") as torch:
                 sections[-1] |= torch.answer()
     failed = []
+    if arguments.draw:
+        arguments.models = step_draw.draw(arguments.draw, arguments.seed)
     for name in arguments.models:
         try:
             case = Case(name, arguments)
@@ -291,16 +294,34 @@ def count(text: str) -> int:
     return int(text)
 
 
+def model_name(text: str) -> str:
+    known = [*step_models.MODELS, *step_models.SMALL]
+    kinds = tuple(f"{kind}." for kind in step_draw.KINDS)
+    if text not in known and not text.startswith(kinds):
+        choices = ", ".join([*known, *(f"{kind}NAME" for kind in kinds)])
+        raise argparse.ArgumentTypeError(
+            f"invalid choice: {text!r} (choose from {choices})"
+        )
+    return text
+
+
 def add_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add(
         "--models",
         nargs="+",
         metavar="NAME",
-        choices=[*step_models.MODELS, *step_models.SMALL],
+        type=model_name,
         default=list(step_models.MODELS),
-        help=f"default: {' '.join(step_models.MODELS)}",
+        help=f"default: {' '.join(step_models.MODELS)}; or such as timm.resnet26",
     )
+    add(
+        "--draw",
+        type=count,
+        metavar="N",
+        help="so many models of timm, audio and diffusion instead, which --seed picks",
+    )
+    add("--seed", type=int, default=0, help="default: 0")
     add("--threads", nargs="+", type=count, default=[1, 2], help="default: 1 2")
     add("--rounds", type=count, default=3, help="default: 3")
     add(

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import step_draw
 import torch
 from torch import nn
 
@@ -37,12 +38,17 @@ class Job:
             labels = self.labels
             labels = self.inputs["input_ids"] if labels is None else labels
             return forward(**self.inputs, labels=labels).loss
+        if self.labels.is_floating_point():
+            output = forward(*self.inputs.values())
+            return nn.functional.mse_loss(output, self.labels)
         logits = forward(*self.inputs.values()).flatten(0, -2)
         return nn.functional.cross_entropy(logits, self.labels.flatten())
 
     def compile_flags(self) -> list[str]:
         batch = len(next(iter(self.inputs.values())))
         loss = "--loss causal_lm" if self.labels is None else "--class-axis -1"
+        if self.labels is not None and self.labels.is_floating_point():
+            loss = "--loss mse"
         return (
             f"--batch {batch} {loss} --batch-norm global --optimizer adamw "
             f"--lr {LEARNING_RATE} --weight-decay {WEIGHT_DECAY}"
@@ -75,6 +81,14 @@ class Job:
                 verbose=False,
             )
         self.module.train()
+
+
+class DrawnJob(Job):
+    def export(self, path: Path) -> None:
+        from partita_torch import export
+
+        inputs = list(self.inputs.values())
+        export(self.module, inputs, path, input_names=list(self.inputs))
 
 
 class Block(nn.Module):  # type: ignore[misc]
@@ -266,4 +280,6 @@ FOR_GPUS: dict[str, Callable[[], Job]] = {
 def create(name: str) -> Job:
     """The same weights and samples on every call."""
     torch.manual_seed(0)
+    if "." in name:
+        return DrawnJob(*step_draw.create(name))
     return (MODELS | SMALL | FOR_GPUS)[name]()

@@ -109,6 +109,25 @@ def matmul_rate() -> dict[str, Any]:
     return {"rate": 2 * size**3 / best, "torch": torch.__version__}
 
 
+def lay_out(job: step_models.Job, layout: torch.memory_format) -> None:
+    job.module.to(memory_format=layout)
+    for name, value in job.inputs.items():
+        if value.dim() == 4:
+            job.inputs[name] = value.contiguous(memory_format=layout)
+
+
+def seconds_in(layout: torch.memory_format, job: step_models.Job) -> float:
+    try:
+        lay_out(job, layout)
+        return min(
+            seconds_of(lambda: job.loss(job.module).backward())
+            for _ in range(3)
+        )
+    # The views of some models need one layout.
+    except RuntimeError:
+        return math.inf
+
+
 def train(
     compiles: bool,
     answer: Callable[[Any], None],
@@ -123,9 +142,14 @@ def train(
         job.inputs = {k: v.to(device) for k, v in job.inputs.items()}
         job.labels = job.labels.to(device)
     if next(iter(job.inputs.values())).dim() == 4:
-        layout = {"memory_format": torch.channels_last}
-        job.module.to(**layout)
-        job.inputs = {k: v.to(**layout) for k, v in job.inputs.items()}
+        layout = torch.channels_last
+        if isinstance(job, step_models.DrawnJob):
+            layout = min(
+                layout,
+                torch.contiguous_format,
+                key=lambda each: seconds_in(each, job),
+            )
+        lay_out(job, layout)
     forward = torch.compile(job.module) if compiles else job.module
     optimizer = torch.optim.AdamW(
         job.module.parameters(),
