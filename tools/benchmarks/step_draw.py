@@ -123,7 +123,9 @@ def create(name: str) -> tuple[Any, dict[str, Any], Any]:
 def weights_of(name: str) -> float:
     try:
         with torch.device("meta"):
-            return sum(each.numel() for each in create(name)[0].parameters())
+            return sum(
+                int(each.numel()) for each in create(name)[0].parameters()
+            )
     # A few constructors read values, which the meta device lacks.
     except RuntimeError:
         return torch.inf

@@ -10,7 +10,6 @@ import functools
 import gc
 import pkgutil
 import sys
-import traceback
 import types
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -42,8 +41,11 @@ def _once_by_stack(captured: Any) -> Any:
     known: dict[object, Any] = {}
 
     def extract() -> Any:
-        frames = traceback.walk_stack(sys._getframe(1))
-        key = tuple((id(frame.f_code), line) for frame, line in frames)
+        frame, places = sys._getframe().f_back, []
+        while frame:
+            places.append((id(frame.f_code), frame.f_lasti))
+            frame = frame.f_back
+        key = tuple(places)
         if key not in known:
             stack = captured.extract(skip=1)
             summary = functools.cache(stack.summary)

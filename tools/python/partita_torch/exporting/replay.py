@@ -40,6 +40,18 @@ class _OtherCallError(Exception):
     """Ends a replay."""
 
 
+class _Symbol:
+    """Is read late, since the tracer may yet find two batch sizes equal."""
+
+    def __init__(self, node: Any) -> None:
+        self.node = node
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Symbol) and bool(
+            self.node.expr == other.node.expr
+        )
+
+
 class Recording(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
     def __init__(self) -> None:
         super().__init__()
@@ -112,7 +124,7 @@ class Recording(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             self._tensors.append(value)
             return id(value)
         if isinstance(value, _SYMBOLS):
-            return [value.node.expr]
+            return _Symbol(value.node)
         if isinstance(value, _BY_VALUE):
             return type(value), value
         if isinstance(value, slice):

@@ -9,11 +9,14 @@ one random array, so a model of any size takes the memory of one matrix.
 import contextlib
 import math
 from typing import Any
+from unittest import mock
 
 import torch
 
 # Each weight begins at its own offset, up to this one.
 _LAST_OFFSET = 4096
+# The rows of a linear layer repeat after this prime, which no head size has as a factor.
+_PERIOD = 251
 
 
 class _ReachedHeadError(Exception):
@@ -22,6 +25,13 @@ class _ReachedHeadError(Exception):
     def __init__(self, features: torch.Tensor) -> None:
         super().__init__()
         self.features = features
+
+
+def _periodic_linear(layer: Any, x: torch.Tensor) -> torch.Tensor:
+    """To read all rows would take as long as the export of a large model."""
+    y = torch.nn.functional.linear(x, layer.weight[:_PERIOD])
+    y = y[..., torch.arange(len(layer.weight)) % _PERIOD]
+    return y if layer.bias is None else y + layer.bias
 
 
 def run_with_stand_ins(
@@ -41,6 +51,9 @@ def run_with_stand_ins(
         for each in module.modules():
             undo.callback(setattr, each, "training", each.training)
         module.eval()
+        undo.enter_context(
+            mock.patch.object(torch.nn.Linear, "forward", _periodic_linear)
+        )
         if head is not None:
             undo.enter_context(head.register_forward_pre_hook(stop))
         width = module.get_input_embeddings().weight.shape[-1]
