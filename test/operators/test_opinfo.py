@@ -41,7 +41,9 @@ def expect_right(h, chooses, count=3):
             ]
     assert accepted
     problems += opinfo.differences(h, accepted)
-    assert not [f"{x.name} {x.text}: {error}" for x, error in problems]
+    assert not problems, "\n".join(
+        f"{x.name} {x.text}: {error}" for x, error in problems
+    )
 
 
 @forms("cpu")

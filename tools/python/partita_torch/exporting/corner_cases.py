@@ -155,6 +155,23 @@ def _attention(plain: Any, *args: Any, **kwargs: Any) -> Tensor:
     return result
 
 
+def _along_axes(plain: Any, input: Tensor, *args: Any, **kwargs: Any) -> Tensor:
+    """The translation passes a scalar on as it is, and would rename a parameter."""
+    if (
+        (args or kwargs)
+        and input.dim() == 0
+        and isinstance(input, torch.nn.Parameter)
+    ):
+        input = input.clone()
+    return plain(input, *args, **kwargs)
+
+
+def _repeat(plain: Any, *args: Any, **kwargs: Any) -> Tensor:
+    y = plain(*args, **kwargs)
+    is_empty = any(isinstance(size, int) and size == 0 for size in y.shape)
+    return args[0].flatten()[:0].reshape(y.shape) if is_empty else y
+
+
 def squeeze_if_one(x: FLOAT, dim: int) -> FLOAT:
     """PyTorch keeps a dimension of another size, where ONNX fails."""
     shape: Any = x.shape
@@ -181,6 +198,8 @@ CORNER_CASES: dict[Any, Callable[..., Any]] = {
     **_both(_add_product, "addbmm", "addmm", "addmv", "addr", "baddbmm"),
     **_both(_extreme, "amax", "amin"),
     **_both(_logit, "logit"),
+    **_both(_along_axes, "logsumexp", "mean"),
+    Tensor.repeat: _repeat,
     torch.native_batch_norm: _with_statistics,
     torch.native_group_norm: _with_statistics,
     torch.native_layer_norm: _with_statistics,
