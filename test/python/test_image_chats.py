@@ -97,6 +97,9 @@ def loss_of(model, processor, chats, side=None):
         )
         labels = whole["input_ids"].clone()
         labels[:, : prompt["input_ids"].shape[1]] = -100
+        # An answer ends with the token that ends its turn, as the manual says.
+        if processor.decode(labels[0, -1:]) == "\n":
+            labels[0, -1] = -100
         total += (
             model(**whole, labels=labels, use_cache=False).loss
             * (labels >= 0).sum()

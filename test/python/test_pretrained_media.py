@@ -28,7 +28,7 @@ STEPS, BATCH = 10, 2
 def expect_losses(found, expected):
     worst = max(abs(a / b - 1) for a, b in zip(found, expected, strict=True))
     print(f"losses {found[0]:.4f} to {found[-1]:.4f}, within {worst:.1e}")
-    assert len(found) == STEPS and worst < 1e-3
+    assert len(found) == STEPS and worst < 1e-3, (found, expected)
 
 
 def expect_loop(model, data, step, rate):
@@ -88,6 +88,9 @@ def test_speech():
     model = transformers.AutoModelForCTC.from_pretrained(name, config=config)
     # The checkpoint lacks this vector, which only SpecAugment reads.
     torch.nn.init.zeros_(model.wav2vec2.masked_spec_embed)
+    # The usual recipe does this. Without it, a change of the weights in their last
+    # bit moves PyTorch's own eighth loss by 0.4 %.
+    model.freeze_feature_encoder()
     processor = transformers.AutoProcessor.from_pretrained(name)
     words, data = "SHARD HALO TENSOR KERNEL GOSSIP BATCH RANK".split(), []
     for i in range(STEPS * BATCH):
