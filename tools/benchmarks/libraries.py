@@ -83,9 +83,12 @@ def tally(results: Results) -> str:
 def page(results: Results, arguments: argparse.Namespace) -> str:
     names = "torch", "transformers", "timm", "diffusers"
     versions = ", ".join(f"{x} {importlib.metadata.version(x)}" for x in names)
+    untried = sum(
+        x == LEFT_OUT for models in results.values() for x, _ in models.values()
+    )
     text = f"""# Models of whole libraries
 
-**{tally(results)} architectures drawn at random train as in PyTorch.** This page is generated, with {versions}:
+**{tally(results)} architectures drawn at random train as in PyTorch.** Another {untried} were drawn and left out. This page is generated, with {versions}:
 
     tools/bench libraries --each {arguments.each} --seed {arguments.seed} --page docs/reference/libraries.md
 
@@ -93,7 +96,7 @@ Each model is made small, gets random weights and takes {STEPS} steps of SGD on 
 Its losses must be within {100 * LOSS_TOLERANCE:g} % of PyTorch's, and the update of all weights within {100 * UPDATE_TOLERANCE:g} %. The tables give both relative errors.
 
 A model is left out if PyTorch cannot train it with these sizes and samples, or if rounding changes PyTorch's own update by half that tolerance.
-That favours models with ordinary inputs.
+Partita never sees those, so the share favours models with ordinary inputs. Some [code that looks at values](value-dependence.md) is refused.
 """
     for field, models in results.items():
         text += f"\n## {field}: {tally({field: models})}\n\n| model | result | detail |\n|---|---|---|\n"

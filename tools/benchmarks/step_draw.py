@@ -4,6 +4,7 @@
 
 import functools
 import itertools
+import math
 import random
 from collections.abc import Callable
 from typing import Any
@@ -128,7 +129,7 @@ def weights_of(name: str) -> float:
             )
     # A few constructors read values, which the meta device lacks.
     except RuntimeError:
-        return torch.inf
+        return math.inf
 
 
 def families_of(kind: str) -> list[list[str]]:
