@@ -75,17 +75,19 @@ def verdict_on(
     return list(json.loads(file.read_text()))
 
 
+def verdicts_in(results: Results) -> list[str]:
+    return [x for models in results.values() for x, _ in models.values()]
+
+
 def tally(results: Results) -> str:
-    verdicts = [x for models in results.values() for x, _ in models.values()]
+    verdicts = verdicts_in(results)
     return f"{verdicts.count(TRAINS)} of {len(verdicts) - verdicts.count(LEFT_OUT)}"
 
 
 def page(results: Results, arguments: argparse.Namespace) -> str:
     names = "torch", "transformers", "timm", "diffusers"
     versions = ", ".join(f"{x} {importlib.metadata.version(x)}" for x in names)
-    untried = sum(
-        x == LEFT_OUT for models in results.values() for x, _ in models.values()
-    )
+    untried = verdicts_in(results).count(LEFT_OUT)
     text = f"""# Models of whole libraries
 
 **{tally(results)} architectures drawn at random train as in PyTorch.** Another {untried} were drawn and left out. This page is generated, with {versions}:
@@ -139,9 +141,7 @@ def run(arguments: argparse.Namespace) -> None:
     print(f"{tally(results)} train")
     if arguments.page:
         arguments.page.write_text(page(results, arguments))
-    if any(
-        x == WRONG for models in results.values() for x, _ in models.values()
-    ):
+    if WRONG in verdicts_in(results):
         sys.exit(
             "bench: error: a model trains to other numbers than in PyTorch"
         )

@@ -3,7 +3,6 @@
 """Trains one model in PyTorch and in Partita, in the current directory."""
 
 import copy
-import json
 import re
 import subprocess
 import sys
@@ -19,6 +18,10 @@ from step_draw import stop_dropout
 from torch import Tensor
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
+
+from partita_torch import InputError, export
+from partita_torch.command import error_in
+from partita_torch.training.runs import read_metrics
 
 TRAINS, REFUSED, WRONG, FAILS, LEFT_OUT = (
     "trains",
@@ -56,10 +59,8 @@ def in_pytorch(
 def in_partita(
     step: Step, batches: list[Batch], partita: Path
 ) -> tuple[Tensor, Tensor]:
-    import partita_torch
-
     example = list(step.draw().values())
-    partita_torch.export(
+    export(
         step,
         example,
         "model.onnx",
@@ -81,9 +82,7 @@ def in_partita(
             stderr=subprocess.PIPE,
             text=True,
         )
-    lines = map(
-        json.loads, Path("model.run/metrics.jsonl").read_text().splitlines()
-    )
+    lines = read_metrics(Path("model.run/metrics.jsonl"))["history"]
     start = flat_weights(step)
     step.load_state_dict(load_file("trained.safetensors"), strict=False)
     return torch.tensor(
@@ -97,14 +96,12 @@ def distance(found: Tensor, right: Tensor) -> float:
 
 def cause_in(text: str) -> str:
     """Returns the first clause of an error, without the folders of this machine."""
-    line = (text.partition("error: ")[2] or text).strip().partition("\n")[0]
+    line = error_in(text).partition("\n")[0]
     return re.sub(r"(?<!\w)/\S*/", "", line).partition("; ")[0][:200]
 
 
 def trial(make: Callable[[], Step], partita: Path) -> tuple[str, str]:
     """Returns the verdict and a detail."""
-    from partita_torch import InputError
-
     torch.manual_seed(0)
     try:
         step = make().float().train()

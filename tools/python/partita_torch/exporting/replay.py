@@ -41,7 +41,7 @@ class _OtherCallError(Exception):
 
 
 class _Symbol:
-    """Is read late, since the tracer may yet find two batch sizes equal."""
+    """A symbol is read late, since the tracer may yet find two batch sizes equal."""
 
     def __init__(self, node: Any) -> None:
         self.node = node
