@@ -161,7 +161,8 @@ private:
       }
     // A state is called PARAMETER.SUFFIX.
     for (auto state : module.getOps<nn::VariableOp>()) {
-      if (state.getRole() != nn::Role::optimizer)
+      if (state.getRole() != nn::Role::optimizer ||
+          state->hasAttr(kDirectionStateAttr))
         continue;
       auto scales = state->getAttrOfType<FlatSymbolRefAttr>(nn::kScalesAttr);
       if (scales)

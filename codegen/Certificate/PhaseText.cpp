@@ -538,6 +538,8 @@ void PhaseText::collectCalls(ParameterFacts &facts) const {
       facts.calls.push_back(callNumbers.lookup(actions[end]));
       continue;
     }
+    if (launch.getKernel() == spmd::LaunchOp::kStoreDirection)
+      continue;
     // A shard takes its gradients from the same places of a whole bucket.
     if (write.bytes.shard >= 0 && launch.getInputs().size() == 1) {
       for (ByteRange &at : held)

@@ -98,8 +98,10 @@ void ShardTable::print(const llvm::StringSet<> &trained,
        << ",\"type\":" << typeText(typeOf(buffer).getElementType())
        << ",\"count\":" << typeOf(buffer).getNumElements()
        << ",\"at\":" << buffer.getOffset() << ",\"elements\":" << elements
-       << ",\"axes\":" << axesText(axes)
-       << ",\"parts\":" << partsText(group->second.parts(elements * block));
+       << ",\"axes\":" << axesText(axes) << ",\"parts\":"
+       << partsText(
+              group->second.withMultiple(buffer.getShardAttr().getMultiple())
+                  .parts(elements * block));
     if (block > 1)
       os << ",\"block\":" << block;
     if (!frozen[i].empty())

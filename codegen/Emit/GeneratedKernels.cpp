@@ -142,6 +142,9 @@ struct TermPrinter {
       ++uses[term.name];
       return renamed.try_emplace(term.name, term.name).first->second;
     }
+    if (term.kind == nn::Term::column)
+      return "rank.scheduled(\"" + nn::columnName(term.name, term.value) +
+             "\", " + print(term.operands[0]) + ")";
     if (term.kind == nn::Term::call) {
       SmallVector<std::string> operands;
       for (const nn::Term &operand : term.operands)
@@ -230,10 +233,11 @@ GeneratedKernel kernelOf(const nn::UpdateFormula &formula, bool hasFactor) {
         old.push_back(name);
     }
     std::string g = names[1], k = hasFactor ? names.back() : "";
-    if (hasFactor)
+    bool rescales = hasFactor && !formula.hasDirection;
+    if (rescales)
       printer.renamed[formula.g.name] = "rescaled";
     ScalarCode code = printer.print(formula);
-    if (hasFactor)
+    if (rescales)
       code.statements.insert(code.statements.begin(),
                              "const float rescaled = " + g + " * " + k + ";");
     addGuard(code, formula, old, g, k);
@@ -463,7 +467,9 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
            << " and " << launch.numOutputs();
   GeneratedKernel kernel = kernelOf(formula, hasFactor);
   kernel.purpose = "the update of " + optimizer.name.str() +
-                   (hasFactor ? ", with gradients times k" : "");
+                   (formula.hasDirection ? ", in the direction g"
+                    : hasFactor          ? ", with gradients times k"
+                                         : "");
   GeneratedCall call;
   call.sizes = {launch.input(0).elements()};
   for (unsigned i = 0; i < launch.numInputs(); ++i)

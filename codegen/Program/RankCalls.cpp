@@ -184,8 +184,10 @@ static Value partsOf(Operation *op) {
   if (auto communicate = dyn_cast<spmd::CommunicateOp>(op))
     return communicate.getBuffer();
   auto launch = cast<spmd::LaunchOp>(op);
-  return launch.getKernel() == nn::kSumOfSquares ? launch->getOperand(0)
-                                                 : launch.getOutputs()[0];
+  return launch.getKernel() == nn::kSumOfSquares ||
+                 launch.getKernel() == spmd::LaunchOp::kLoadShard
+             ? launch->getOperand(0)
+             : launch.getOutputs()[0];
 }
 
 const std::string &RankPrinter::sharesOf(const Phase &phase,
@@ -193,29 +195,32 @@ const std::string &RankPrinter::sharesOf(const Phase &phase,
   Value buffer = partsOf(action.op());
   CommunicatorKey key(action.sharded());
   std::string communicator = communicatorOf(key);
-  Number total;
+  Number total, multiple;
   for (Operation *op : action.ops) {
     ArrayRef<int64_t> parts = cast<spmd::CommunicatorOp>(op).getPartsAttr();
     total.push_back(std::accumulate(parts.begin(), parts.end(), int64_t(0)));
+    int64_t own = spmd::numberOf(op, "multiple");
+    multiple.push_back(own > 0 ? own : dist::shardMultipleOf(op));
   }
   std::string elements = numbers.size(total);
-  auto found = llvm::find_if(shares, [&](const SharesMember &each) {
-    return each.communicator == communicator && each.elements == elements;
-  });
-  if (found != shares.end())
-    return found->name;
-  std::string hint = phase.buffer(buffer).name().rsplit(" of ").second.str();
   std::string owners =
       key.hasServers
           ? std::to_string(workersOf(action.sharded()))
           : shardWeights(schedule.module, action.sharded().getAxesAttr());
-  if (int64_t multiple = dist::shardMultipleOf(schedule.module);
-      multiple != dist::kUsualShardMultiple)
+  if (multiple != Number(multiple.size(), dist::kUsualShardMultiple))
     owners = (owners.empty() ? "{}" : owners) + ", /*multiple=*/" +
-             std::to_string(multiple);
+             numbers.size(multiple);
+  if (!owners.empty())
+    owners.insert(0, ", ");
+  auto found = llvm::find_if(shares, [&](const SharesMember &each) {
+    return each.communicator == communicator && each.elements == elements &&
+           each.owners == owners;
+  });
+  if (found != shares.end())
+    return found->name;
+  std::string hint = phase.buffer(buffer).name().rsplit(" of ").second.str();
   shares.push_back({communicator, elements,
-                    names.make(camelCase(hint, "flat") + "Shares"),
-                    owners.empty() ? "" : ", " + owners});
+                    names.make(camelCase(hint, "flat") + "Shares"), owners});
   return shares.back().name;
 }
 
@@ -232,7 +237,8 @@ void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
   bool isOwned = launch.op().getParts().has_value();
   std::string own = isOwned ? sharesOf(phase, phase.actions[action]) : "";
   auto shard = [&](const Buffer &buffer) {
-    bool isWhole = !buffer.shape.empty() && !buffer.op().getShard();
+    bool isWhole = !buffer.shape.empty() && !buffer.op().getShard() &&
+                   buffer.op().getBuffer() != launch.op().getDenseShard();
     return isOwned && isWhole ? " + " + own + ".begin" : "";
   };
   auto read = [&](const Buffer &buffer) {

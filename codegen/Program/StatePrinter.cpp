@@ -97,6 +97,26 @@ void printStateDict(raw_ostream &os, ModuleOp module,
   printNames(os, "p.assumptions", module, nn::kAssumptionsAttr);
 }
 
+void printUpdateFacts(raw_ostream &os, ModuleOp module) {
+  std::set<std::string> columns;
+  bool needsExactCount = false;
+  module.walk([&](spmd::LaunchOp launch) {
+    needsExactCount |= launch.getKernel() == spmd::StepScalarOp::kCount;
+    DictionaryAttr params = launch.getParamsAttr();
+    if (const nn::Optimizer *optimizer =
+            nn::optimizerOfKernel(launch.getKernel(), params)) {
+      nn::UpdateFormula formula(*optimizer, optimizer->fromAttributes(params));
+      for (const std::string &column : formula.columns)
+        columns.insert(stringLiteral(column));
+    }
+  });
+  if (module->hasAttr(kUnscaleAttr) && !needsExactCount)
+    os << "  p.followsSkippedSteps = true;\n";
+  if (!columns.empty())
+    printList(os, "  p.scheduleColumns = {", llvm::to_vector(columns), "};", 6);
+  printNames(os, "p.directed", module, kDirectedAttr);
+}
+
 void printSettings(raw_ostream &os, const Schedule &schedule) {
   ModuleOp module = schedule.module;
   auto recorded = module->getAttrOfType<DictionaryAttr>(kSettingsAttr);

@@ -21,6 +21,9 @@ void printStateDict(llvm::raw_ostream &os, mlir::ModuleOp module,
 /// recorded, and the parts of the plan that change the mathematics.
 void printSettings(llvm::raw_ostream &os, const Schedule &schedule);
 
+/// Prints what the runtime has to know to drive the updates.
+void printUpdateFacts(llvm::raw_ostream &os, mlir::ModuleOp module);
+
 } // namespace partita::codegen
 
 #endif // PARTITA_CODEGEN_PROGRAM_STATEPRINTER_H

@@ -247,20 +247,22 @@ void TablePrinter::printShard(raw_ostream &os, const Place &place,
                               StringRef tensor) {
   if (place.shards.empty())
     return;
-  std::vector<int64_t> axes, elements, offsets;
+  std::vector<int64_t> axes, elements, offsets, multiples;
   ArrayAttr names = place.shards.front().getAxes();
   for (auto axis : names.getAsRange<StringAttr>())
     axes.push_back(schedule.grid.findAxis(axis.getValue()));
   for (spmd::ShardAttr shard : place.shards) {
     elements.push_back(shard.getElements());
     offsets.push_back(shard.getAt());
+    multiples.push_back(shard.getMultiple() > 0
+                            ? shard.getMultiple()
+                            : dist::shardMultipleOf(schedule.module) /
+                                  shard.getBlock());
   }
   auto perClass = [](ArrayRef<int64_t> values) {
     return braces(llvm::all_equal(values) ? values.take_front() : values);
   };
-  int64_t multiple =
-      dist::shardMultipleOf(schedule.module) / place.shards.front().getBlock();
-  auto [bucket, isNew] = shardedBuckets.try_emplace({axes, elements, multiple},
+  auto [bucket, isNew] = shardedBuckets.try_emplace({axes, elements, multiples},
                                                     shardedBuckets.size());
   if (isNew) {
     std::vector<std::string> args = {"p", braces(axes), perClass(elements)};
@@ -268,8 +270,11 @@ void TablePrinter::printShard(raw_ostream &os, const Place &place,
         !weights.empty())
       args.push_back(weights);
     printList(os, "  addShardedBucket(", args, ");", 6);
-    if (multiple != dist::kUsualShardMultiple)
-      os << "  p.shardedBuckets.back().multiple = " << multiple << ";\n";
+    if (!llvm::all_equal(multiples))
+      os << "  p.shardedBuckets.back().multiples = " << braces(multiples)
+         << ";\n";
+    else if (multiples[0] != dist::kUsualShardMultiple)
+      os << "  p.shardedBuckets.back().multiple = " << multiples[0] << ";\n";
   }
   printList(os, "  setBucket(",
             {tensor.str(), std::to_string(bucket->second), perClass(offsets)},
@@ -437,8 +442,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
-  if (module->hasAttr(kUnscaleAttr))
-    os << "  p.followsSkippedSteps = true;\n";
+  printUpdateFacts(os, module);
   os << "  p.isResumable = true;\n";
   printSyncTables(os, schedule);
   if (!gradients.empty())

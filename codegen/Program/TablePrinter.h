@@ -91,7 +91,8 @@ private:
   std::vector<std::pair<std::string, Place>> results; ///< Phase and place.
   llvm::StringMap<Place> variables;
   /// The numbers of Program::shardedBuckets, by axes, elements and multiple.
-  std::map<std::tuple<std::vector<int64_t>, std::vector<int64_t>, int64_t>,
+  std::map<std::tuple<std::vector<int64_t>, std::vector<int64_t>,
+                      std::vector<int64_t>>,
            size_t>
       shardedBuckets;
 };

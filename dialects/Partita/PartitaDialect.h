@@ -31,6 +31,11 @@ constexpr auto kPrecisionAttr =
     PartitaDialect::PrecisionAttrHelper::getNameStr();
 constexpr auto kSmallStateAttr =
     PartitaDialect::SmallStateAttrHelper::getNameStr();
+constexpr auto kDirectedAttr = PartitaDialect::DirectedAttrHelper::getNameStr();
+constexpr auto kHiddenMatricesAttr =
+    PartitaDialect::HiddenMatricesAttrHelper::getNameStr();
+constexpr auto kDirectionStateAttr =
+    PartitaDialect::DirectionStateAttrHelper::getNameStr();
 constexpr auto kShardMultipleAttr =
     PartitaDialect::ShardMultipleAttrHelper::getNameStr();
 constexpr auto kLossScaleAttr =

@@ -32,6 +32,13 @@ def Partita_Dialect : DialectWith<"partita", [
   Discardable<"shard_multiple", IntegerKind, "module",
       "The shards of buckets begin at multiples of so many elements; 16 where "
       "it is absent.">,
+  Discardable<"directed", ListKind, "module",
+      "The names of the parameters whose updates read a direction, as those of "
+      "Muon do.">,
+  Discardable<"hidden_matrices", IntegerKind, "variable",
+      "The weight belongs to a hidden layer, and consists of so many matrices.">,
+  Discardable<"direction_state", UnitKind, "variable",
+      "A direction keeps this optimizer state, which lies in no bucket.">,
   Discardable<"loss_scale", SymbolKind, "module",
       "The variable by which the loss is scaled.">,
   Discardable<"unscale", SymbolKind, "module",

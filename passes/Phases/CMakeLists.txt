@@ -7,6 +7,6 @@ partita_add_passes(Phases
   Settings.cpp
   TrainFlags.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPartition
-       PartitaOffload
+       PartitaDirections PartitaOffload
        PartitaPlanSearch PartitaRecompute PartitaSchedule PartitaVerify
        PartitaPipelineSchedule PartitaRuntimeIO)

@@ -18,6 +18,7 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Transforms/Passes.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Directions/Passes.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Offload/Passes.h"
 #include "passes/Partition/Passes.h"
@@ -189,6 +190,10 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   addFineTuning(manager, options);
   manager.addPass(createChooseStorage({spellingOf(options.frozenType).str(),
                                        spellingOf(options.precision).str()}));
+  if (options.optimizer == "muon" ||
+      llvm::any_of(options.groups,
+                   [](StringRef rule) { return rule.contains("muon"); }))
+    manager.addPass(createMarkHiddenMatrices());
   addRewrites(manager, options);
   // Three functions of one, so that each can differ.
   AppendLossOptions loss;
@@ -252,6 +257,8 @@ void addPartition(OpPassManager &manager) {
   manager.addPass(createSplitMicroBatches());
   // On micro-batches, so that it is known which values are sent only once.
   manager.addPass(createCutStages());
+  // It is now known which ranks update which elements.
+  manager.addPass(createBuildDirections());
   manager.addPass(createPartitionProgram());
   // When the shards, and so the times of the stages, are known.
   manager.addPass(createOrderCalls());

@@ -17,6 +17,7 @@
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "mlir/Pass/PassRegistry.h"
 #include "mlir/Transforms/Passes.h"
+#include "passes/Directions/Passes.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Offload/Passes.h"
 #include "passes/Partition/Passes.h"
@@ -158,6 +159,7 @@ void partita::registerAllPartitaPasses() {
   registerTrainPasses();
   registerFusePasses();
   registerPlanApplyPasses();
+  registerDirectionsPasses();
   registerOffloadPasses();
   registerRecomputePasses();
   registerPartitionPasses();

@@ -128,7 +128,9 @@ static std::string recordHyperparameter(const PipelineOptions &options,
                                         const std::string &name) {
   auto given = options.hyperparameters.find(name);
   const nn::Optimizer *optimizer = nn::findOptimizer(options.optimizer);
-  if (optimizer && given != options.hyperparameters.end())
+  if (given == options.hyperparameters.end())
+    return "";
+  for (; optimizer; optimizer = nn::findOptimizer(optimizer->partner))
     for (const nn::Hyperparameter &each : optimizer->hyperparameters)
       if (each.name == name && each.defaultValue != given->second)
         return formatShortest(given->second);
@@ -163,11 +165,12 @@ static void bindOptimizer(CommandLine &line, PipelineOptions &options) {
                              : "a number";
                 })
         .recorded([&] { return recordHyperparameter(options, each.name); });
-  bindStrings(line, "--group", "PATTERN:NAME=X,...",
-              "lr_scale, weight_decay or other hyperparameters of the "
-              "parameters that match, for example '*norm*:weight_decay=0'; may "
-              "be repeated, later ones win",
-              options.groups)
+  bindStrings(
+      line, "--group", "PATTERN:NAME=X,...",
+      "optimizer, lr_scale, weight_decay or other hyperparameters of the "
+      "parameters that match, for example '*norm*:weight_decay=0'; may "
+      "be repeated, later ones win",
+      options.groups)
       .recorded(rulesOf(options.groups));
   bindPositive(line, "--clip-norm",
                "scale the gradients down to a global norm of at most X, as "

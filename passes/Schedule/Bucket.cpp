@@ -48,7 +48,7 @@ int64_t Bucket::bytesIn(BucketFormat format, int64_t ofParameters) const {
 spmd::ShardAttr Bucket::shardAttr(int64_t offset, int64_t block) const {
   return spmd::ShardAttr::get(axes.getContext(), axes,
                               bytes / elementBytes() / block,
-                              offset / elementBytes() / block, block);
+                              offset / elementBytes() / block, block, multiple);
 }
 
 std::string Bucket::label(size_t number) const {

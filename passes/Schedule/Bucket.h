@@ -50,6 +50,8 @@ struct Bucket {
   int64_t ranks = 1;
   int64_t servers = 0;
   dist::ShardOwners owners;
+  /// This is positive if shards consist of whole rows; see dist::RowShards.
+  int64_t multiple = 0;
   /// Where the gradient norm is needed: into how many shards their layouts cut
   /// the parameters.
   int64_t layoutShards = 1;

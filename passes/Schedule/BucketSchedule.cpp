@@ -111,6 +111,7 @@ std::vector<BucketSchedule::InFlight> BucketSchedule::end() {
   std::vector<InFlight> left;
   llvm::append_range(left, llvm::make_second_range(due));
   due.clear();
+  opening.clear();
   return left;
 }
 
@@ -314,11 +315,56 @@ SmallVector<size_t> BucketSchedule::firstServed() const {
   return numbers;
 }
 
-/// All updates wait for all gradients; see GradientNorm.h.
-void BucketSchedule::finishWithNorm() {
+void BucketSchedule::emitNorm() {
+  if (!memory.getNormBegin())
+    return;
   GradientNorm norm(out, *memory.getNormBegin(), Stream::compute);
   norm.finish(sumSquares(norm), memory, mixing.getGradientFactor());
   factor = norm.factor();
+}
+
+Value BucketSchedule::ownedPart(StringRef parameter, bool isGradient,
+                                Type dense) {
+  size_t number = numberOf(parameter);
+  const Bucket &bucket = buckets[number];
+  if (!bucket.placements.shardsUpdate())
+    return out.declare(isGradient ? memory.reducedGradient(parameter)
+                                  : memory.variable(parameter),
+                       cast<ShapedType>(dense));
+  return isGradient ? view(number, "gradients", bucket.reducedBegin(),
+                           bucket.hasGradientShard())
+                    : keptValues(number);
+}
+
+void BucketSchedule::emitForDirection(Operation *op, Value buffer) {
+  if (spmd::bufferBytes(buffer) == 0)
+    return;
+  if (auto load = dyn_cast<spmd::LoadShardOp>(op)) {
+    StringRef name = load.getVariable();
+    return lower(numberOf(name))
+        .launchOnOwn(spmd::LaunchOp::kLoadShard,
+                     ownedPart(name, load.getGradient(), buffer.getType()),
+                     buffer, Stream::compute);
+  }
+  if (auto store = dyn_cast<spmd::StoreDirectionOp>(op)) {
+    StringRef name = store.getVariable();
+    return lower(numberOf(name))
+        .launchOnOwn(spmd::LaunchOp::kStoreDirection, buffer,
+                     ownedPart(name, /*isGradient=*/true, buffer.getType()),
+                     Stream::compute);
+  }
+  auto scalar = cast<spmd::StepScalarOp>(op);
+  NamedAttrList params(op->getAttrDictionary());
+  params.erase(scalar.getKindAttrName());
+  if (scalar.getKind() == spmd::StepScalarOp::kFactor)
+    out.launch(op->getLoc(), "copy", factor, buffer);
+  else
+    out.launch(op->getLoc(), scalar.getKind(), {}, buffer,
+               params.getDictionary(op->getContext()));
+}
+
+/// All updates wait for all gradients; see GradientNorm.h.
+void BucketSchedule::finishWithNorm() {
   for (auto [number, bucket] : llvm::enumerate(buckets))
     if (!bucket.gathersAfterUpdate())
       update(number, Stream::compute);

@@ -47,6 +47,10 @@ public:
   void awaitTemporaries();
   /// Issues the rest of the timeline. Returns what nobody has waited for.
   std::vector<InFlight> end();
+  /// Waits for all gradients and emits their norm, if the updates need that.
+  void emitNorm();
+  /// Emits an operation of SPMDDirectionOps.td, whose tensor lies in `buffer`.
+  void emitForDirection(mlir::Operation *op, mlir::Value buffer);
   /// Emits the updates that are left. Returns the events that the end of the
   /// step must wait for.
   llvm::SmallVector<int64_t> emitUpdates();
@@ -63,6 +67,13 @@ private:
   }
   /// Declares what the rank keeps of the values of any bucket.
   mlir::Value keptValues(size_t number);
+  /// Declares a buffer with what the rank updates of a parameter or gradient,
+  /// which has the type `dense`.
+  mlir::Value ownedPart(llvm::StringRef parameter, bool isGradient,
+                        mlir::Type dense);
+  size_t numberOf(llvm::StringRef parameter) const {
+    return memory.bucketOf(parameter) - buckets.data();
+  }
   UpdateOperands operandsOf(size_t number);
   void issueUpTo(int64_t index, bool onlyForward = false);
   void zeroGaps(const TimedTask &task);

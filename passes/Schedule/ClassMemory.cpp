@@ -14,8 +14,10 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/RowShards.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/SmallState.h"
+#include "dialects/NN/IR/Updates.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/GradientNorm.h"
@@ -286,7 +288,12 @@ void ClassMemory::formBuckets(func::FuncOp step,
     bucket.append(nn::updatedVariable(update),
                   nn::byteSize(nn::tensorType(gradientOf(update))));
     found->bytes = alignUp(found->bytes) + shared(update).bytes;
-    if (found->bytes >= bucketSizes.bytes)
+    bool shardsRows = nn::followsDirection(update) &&
+                      dist::placementsOf(kind.sync).shardsState();
+    if (shardsRows)
+      bucket.multiple = dist::RowShards(shared(update).variable)
+                            .multipleOf(nn::tensorType(gradientOf(update)));
+    if (shardsRows || found->bytes >= bucketSizes.bytes)
       open.erase(found);
   }
   for (Bucket &bucket : buckets)
@@ -366,7 +373,8 @@ void ClassMemory::findOwners(Bucket &bucket, ModuleOp module) const {
   if (!bucket.placements.shardsState())
     return;
   dist::ShardAxes divided(module, axes);
-  bucket.owners = dist::ShardOwners(module, divided.shards);
+  bucket.owners =
+      dist::ShardOwners(module, divided.shards).withMultiple(bucket.multiple);
   if (bucket.owners.size() == 1) {
     bucket.placements = {};
     bucket.communicates &= bucket.reduction != Bucket::Reduction::none;
@@ -379,7 +387,9 @@ void ClassMemory::findOwners(Bucket &bucket, ModuleOp module) const {
     bucket.replicas = listOf(module.getContext(), divided.replicas);
   bucket.ranks = bucket.owners.size();
   int64_t width = bucket.elementBytes();
-  bucket.bytes = width * bucket.owners.padded(bucket.bytes / width);
+  // Padding by whole rows would multiply a tensor that has few of them.
+  if (bucket.multiple == 0)
+    bucket.bytes = width * bucket.owners.padded(bucket.bytes / width);
   bucket.shardBytes =
       width * (isWhole || bucket.reduction == Bucket::Reduction::none
                    ? bucket.owners.capacity(bucket.bytes / width, facts.rank)

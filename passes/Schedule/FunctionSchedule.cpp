@@ -32,7 +32,9 @@ public:
         overlap(context.order.overlap), out(out), buckets(&buckets),
         fragments(memory.getFragments()), mailboxes(out, memory),
         next(&function.front().front()) {
-    buckets.begin(memory);
+    // Directions run inside the step's timeline.
+    if (spmd::phaseOf(function) != spmd::Phase::directions)
+      buckets.begin(memory);
   }
 
   /// Emits the operations before the one with the index `end`.
@@ -202,6 +204,10 @@ private:
         spmd::isHostResult(op) || nn::isUpdate(op) || memory.isShardedSum(op) ||
         memory.getInPlaceSums().isAbsorbed(op) || isStrip(op))
       return;
+    if (isa<spmd::LoadShardOp, spmd::StepScalarOp>(op))
+      return buckets->emitForDirection(op, bufferOf(op->getResult(0)));
+    if (auto store = dyn_cast<spmd::StoreDirectionOp>(op))
+      return buckets->emitForDirection(op, bufferOf(store.getX()));
     if (auto reduce = dyn_cast<spmd::AllReduceOp>(op)) {
       emitAllReduce(reduce);
       return;
@@ -549,7 +555,9 @@ void partita::scheduleRefresh(const ClassContext &context,
 
 void partita::scheduleStep(const ClassContext &context,
                            const FunctionMemory *loop,
-                           const FunctionMemory &last, const Rings &rings) {
+                           const FunctionMemory &last,
+                           const FunctionMemory *directions,
+                           const Rings &rings) {
   ScheduleBuilder out = buildFunction(last.getFunction(), &rings);
   BucketSchedule buckets(out, context.memory, context.order, /*isStep=*/true);
   emitPrologue(out, buckets, loop ? *loop : last);
@@ -579,14 +587,26 @@ void partita::scheduleStep(const ClassContext &context,
   body.emitUpTo(TimedTask::kEnd, spmd::Section::update);
   body.drain();
   std::vector<BucketSchedule::InFlight> left = buckets.end();
+  auto freeTemporaries = [&] {
+    body.finish();
+    for (auto [event, bucket] : std::exchange(carried, {}))
+      if (!out.waitBeforeReuse(event, *bucket, fragments, /*previous=*/false))
+        out.wait(event);
+    for (const BucketSchedule::InFlight &each : std::exchange(left, {}))
+      out.wait(each.event);
+  };
+  buckets.emitNorm();
+  if (directions) {
+    // Their temporaries overlay those of the step.
+    freeTemporaries();
+    FunctionSchedule inner(context, *directions, out, buckets);
+    inner.emitUpTo(TimedTask::kEnd, spmd::Section::update);
+    inner.drain();
+    inner.finish();
+  }
   SmallVector<int64_t> gathered = buckets.emitUpdates();
-  body.finish();
   // The next step finds its temporaries free and its parameters complete.
-  for (auto [event, bucket] : carried)
-    if (!out.waitBeforeReuse(event, *bucket, fragments, /*previous=*/false))
-      out.wait(event);
-  for (const BucketSchedule::InFlight &each : left)
-    out.wait(each.event);
+  freeTemporaries();
   for (int64_t event : gathered)
     out.wait(event);
   body.finishMessages();

@@ -32,9 +32,11 @@ void scheduleFunction(const ClassContext &context,
                       const FunctionMemory &function);
 
 /// Writes the fragments of a class's step as one function in front of `last`.
-/// `loop` is null if the step has one micro-batch.
+/// `loop` is null if the step has one micro-batch, and `directions` if no
+/// update needs one.
 void scheduleStep(const ClassContext &context, const FunctionMemory *loop,
-                  const FunctionMemory &last, const Rings &rings);
+                  const FunctionMemory &last, const FunctionMemory *directions,
+                  const Rings &rings);
 
 /// Inserts the function that makes the 16-bit copies of a class, if it has any,
 /// behind the scheduled forms of its `functions`.

@@ -253,12 +253,13 @@ static void fillBefore(Operation *op,
   }
 }
 
-/// Evaluation and prediction have to fit the arena of training, so they compute
-/// no large tensor early.
+/// Evaluation, prediction and directions should fit the arena of the step, so
+/// they compute no large tensor early.
 static void pinLargeResults(func::FuncOp function, Operations &pinned) {
   constexpr int64_t kLargeBytes = 16 << 20;
   std::optional<spmd::Phase> phase = spmd::phaseOf(function);
-  if (phase != spmd::Phase::eval && phase != spmd::Phase::predict)
+  if (phase != spmd::Phase::eval && phase != spmd::Phase::predict &&
+      phase != spmd::Phase::directions)
     return;
   for (Operation &op : function.front())
     for (Value result : op.getResults())
@@ -269,7 +270,9 @@ static void pinLargeResults(func::FuncOp function, Operations &pinned) {
 void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
   Operations pinned = findOrderedTerms(function);
   pinLargeResults(function, pinned);
-  sinkLate(function, pinned);
+  // A gradient has to be loaded before its direction replaces it.
+  if (spmd::phaseOf(function) != spmd::Phase::directions)
+    sinkLate(function, pinned);
   // Results on their way, and how long they still take.
   llvm::DenseMap<Value, double> onTheWay;
   for (Operation *op = &function.front().front(); op; op = op->getNextNode()) {

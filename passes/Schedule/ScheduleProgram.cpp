@@ -16,6 +16,7 @@
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/NN/IR/Updates.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
@@ -77,7 +78,7 @@ struct ScheduleProgramPass
       llvm::append_range(all, llvm::make_pointer_range(stage));
     markEverywhere(all, spmd::kImmediateAttr,
                    [](Scheduled &, func::FuncOp function) {
-                     return reductionsOf(function, std::not_fn(isBucketed));
+                     return reductionsOf(function, needsOwnCall);
                    });
     // The runtime looks for a tensor on all ranks of a pipeline rank.
     std::map<int64_t, llvm::StringSet<>> lasting;
@@ -200,6 +201,8 @@ private:
     /// The functions of the repeated and of the last calls; null if there are
     /// none.
     func::FuncOp loop, step;
+    /// This one becomes a part of the update, if there is one.
+    func::FuncOp directions;
     /// Whether other micro-batches run between the fragments of these two.
     bool isSeparated = false;
     Rings rings;
@@ -233,6 +236,44 @@ private:
     return success();
   }
 
+  /// Without its direction, an update would silently be that of plain SGD.
+  static LogicalResult verifyDirections(Scheduled &entry) {
+    std::set<StringRef> needed, used;
+    for (Operation &op : entry.step.front())
+      if (nn::followsDirection(&op))
+        needed.insert(nn::updatedVariable(&op));
+    if (entry.directions)
+      for (Operation &op : entry.directions.front())
+        if (isa<spmd::LoadShardOp, spmd::StoreDirectionOp>(op))
+          used.insert(
+              op.getAttrOfType<FlatSymbolRefAttr>("variable").getValue());
+    if (needed == used && (!entry.directions ||
+                           dist::needsGradientNorm(entry.step->getParentOp())))
+      return success();
+    return entry.step.emitError(
+        "has updates that do not fit the directions of its class; run "
+        "partita-build-directions before partitioning");
+  }
+
+  /// A bucket is sharded along the axes of its reduction. Directions expect
+  /// those of the parameter's sync method.
+  static bool needsOwnCall(spmd::AllReduceOp reduce) {
+    if (!isBucketed(reduce))
+      return true;
+    Operation *update = *reduce->user_begin();
+    if (!nn::followsDirection(update) ||
+        !dist::placementsOf(
+             reduce->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
+             .shardsState())
+      return false;
+    SmallVector<StringAttr> owners =
+        dist::ownerAxes(reduce->getParentOfType<ModuleOp>().lookupSymbol(
+            nn::updatedVariable(update)));
+    ArrayAttr axes = reduce.getAxes();
+    return !std::is_permutation(owners.begin(), owners.end(), axes.begin(),
+                                axes.end());
+  }
+
   static LogicalResult verifyMessagesAreLowered(func::FuncOp function) {
     for (Operation &op : function.front())
       if (isa<spmd::SendOp, spmd::ReceiveOp>(op) &&
@@ -260,6 +301,9 @@ private:
       if (!classOp.getSchedule())
         return classOp.emitOpError("has an arena, so it is scheduled already");
       entry.loop = classOp.getFunction(spmd::Phase::accumulate);
+      entry.directions = classOp.getFunction(spmd::Phase::directions);
+      if (failed(verifyDirections(entry)))
+        return failure();
       entry.isSeparated = dist::PipelineAttr::of(module) ||
                           classOp.getSchedule().getNumSlots() > 1;
       if (failed(verifySchedule(classOp.getSchedule(), entry)))
@@ -518,7 +562,7 @@ private:
     int64_t ringsEnd = entry.rings.place(begin), end = begin;
     for (func::FuncOp function : entry.functions)
       end = std::max(end, entry.placed.at(function).place(
-                              trains(function)
+                              trains(function) || function == entry.directions
                                   ? ringsEnd
                                   : entry.memory->temporariesBegin(function)));
     entry.classOp.setPersistentBytes(begin);
@@ -546,10 +590,12 @@ private:
       ClassContext context{*entry.memory, order, *entry.facts.lasting};
       for (func::FuncOp function : entry.functions)
         if (function == entry.step)
-          scheduleStep(context,
-                       entry.loop ? &entry.placed.at(entry.loop) : nullptr,
-                       entry.placed.at(function), entry.rings);
-        else if (function != entry.loop)
+          scheduleStep(
+              context, entry.loop ? &entry.placed.at(entry.loop) : nullptr,
+              entry.placed.at(function),
+              entry.directions ? &entry.placed.at(entry.directions) : nullptr,
+              entry.rings);
+        else if (function != entry.loop && function != entry.directions)
           scheduleFunction(context, entry.placed.at(function));
       scheduleRefresh(context, entry.classOp, entry.functions);
       for (func::FuncOp function : entry.functions)

@@ -27,6 +27,8 @@ template <typename OpT> void SyncLowering::addServers(OpT op) {
 template <typename OpT> void SyncLowering::addShards(OpT op) {
   op.setAxesAttr(bucket.axes);
   op.setParts(bucket.shares());
+  if (bucket.multiple > 0)
+    op.setMultiple(bucket.multiple);
   addServers(op);
 }
 

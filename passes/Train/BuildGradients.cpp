@@ -17,9 +17,8 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/CustomGradients.h"
 #include "passes/Train/HyperparameterOptions.h"
-#include "passes/Train/Parameters.h"
+#include "passes/Train/OptimizerChoice.h"
 #include "passes/Train/Passes.h"
-#include "passes/Train/RuleText.h"
 
 using namespace mlir;
 using namespace partita;
@@ -228,17 +227,13 @@ struct BuildGradientsPass
                          << optimizerNames();
       return signalPassFailure();
     }
-    Hyperparameters values = chosen->withDefaults(hyperparameters.get());
-    if (std::string problem = chosen->check(values); !problem.empty()) {
-      module.emitError(problem);
-      return signalPassFailure();
-    }
     if (!std::isfinite(clipNorm) || clipNorm < 0) {
       module.emitError("clip-norm: expected a positive number");
       return signalPassFailure();
     }
-    DenseMap<VariableOp, Hyperparameters> grouped;
-    if (failed(applyGroups(*chosen, values, grouped)))
+    FailureOr<OptimizerChoices> choices =
+        chooseOptimizers(module, {chosen, hyperparameters.get()}, *groups);
+    if (failed(choices))
       return signalPassFailure();
     FlatSymbolRefAttr scale;
     if (lossScale != 0.0)
@@ -247,16 +242,20 @@ struct BuildGradientsPass
     if (failed(sweep.run()))
       return signalPassFailure();
     PassBuilder builder(step.front().getTerminator(), nn::Pass::update);
+    SmallVector<Attribute> directed;
     for (auto [name, gradient] : sweep.getParameterGradients()) {
       auto parameter = module.lookupSymbol<VariableOp>(name);
-      const Hyperparameters &own =
-          grouped.try_emplace(parameter, values).first->second;
-      UpdateFormula formula(*chosen, own);
-      buildUpdate(builder, parameter.getLoc(), optimizer,
-                  chosen->toAttributes(&getContext(), own),
+      const OptimizerChoice &own = (*choices)[parameter];
+      buildUpdate(builder, parameter.getLoc(), own.optimizer->name,
+                  own.optimizer->toAttributes(&getContext(), own.given),
                   FlatSymbolRefAttr::get(name),
-                  addStates(parameter, formula.stateNames), gradient, unscale);
+                  addStates(parameter, {*own.optimizer, own.given}), gradient,
+                  unscale);
+      if (own.optimizer->hasDirection())
+        directed.push_back(name);
     }
+    if (!directed.empty())
+      module->setAttr(kDirectedAttr, builder.getArrayAttr(directed));
     numParameters = sweep.getParameterGradients().size();
     freezeUnreached(module, sweep);
     if (!step.getOps<CustomGradientOp>().empty())
@@ -277,32 +276,6 @@ struct BuildGradientsPass
   }
 
 private:
-  /// Finds the hyperparameters of the parameters that are in a group.
-  LogicalResult applyGroups(const Optimizer &chosen,
-                            const Hyperparameters &defaults,
-                            DenseMap<VariableOp, Hyperparameters> &grouped) {
-    Parameters parameters(getOperation());
-    for (const std::string &text : groups) {
-      GroupRule rule;
-      if (std::string expected = rule.parse(text, chosen); !expected.empty())
-        return emitRuleError(&getContext(), "--group", text)
-               << "expected " << expected;
-      SmallVector<VariableOp> members =
-          parameters.select("--group", rule.pattern);
-      if (members.empty())
-        return failure();
-      for (VariableOp member : members) {
-        Hyperparameters &own =
-            grouped.try_emplace(member, defaults).first->second;
-        for (const auto &[name, value] : rule.values)
-          own[name] = value;
-        if (std::string problem = chosen.check(own); !problem.empty())
-          return emitRuleError(&getContext(), "--group", text) << problem;
-      }
-    }
-    return success();
-  }
-
   /// What a scaled loss needs from step to step; it is computed where gradients
   /// have been combined, see passes/Schedule/GradientNorm.h.
   FlatSymbolRefAttr addScaling(ModuleOp module) {
@@ -335,14 +308,15 @@ private:
   }
 
   SmallVector<Attribute> addStates(VariableOp parameter,
-                                   ArrayRef<StringRef> names) {
+                                   const UpdateFormula &formula) {
     OpBuilder builder(&getContext());
     builder.setInsertionPointAfter(parameter);
     SmallVector<Attribute> states;
-    for (StringRef name : names)
+    for (auto [name, initial] :
+         llvm::zip_equal(formula.stateNames, formula.initialStates))
       states.push_back(addVariable(builder, parameter.getLoc(),
                                    (parameter.getSymName() + "." + name).str(),
-                                   parameter.getTensorType(), 0,
+                                   parameter.getTensorType(), initial,
                                    parameter->getAttr(kSavedShapeAttr)));
     return states;
   }

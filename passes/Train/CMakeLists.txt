@@ -15,6 +15,7 @@ partita_add_passes(Train
   LinearLayers.cpp
   MixedPrecision.cpp
   Modes.cpp
+  OptimizerChoice.cpp
   Parameters.cpp
   PreferenceLoss.cpp
   Probabilities.cpp

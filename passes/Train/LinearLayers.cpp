@@ -82,6 +82,11 @@ public:
     });
   }
 
+  bool isHiddenFilter(OpOperand &use) const {
+    return isa<ConvOp>(use.getOwner()) && use.getOperandNumber() == 1 &&
+           hidden.contains(use.getOwner()->getResult(0));
+  }
+
 private:
   static bool readsAny(Operation &op, const DenseSet<Value> &values) {
     return llvm::any_of(op.getOperands(),
@@ -118,6 +123,18 @@ SmallVector<LinearWeight> hiddenLinearWeights(ModuleOp module,
     else if (holdsExperts(weights.readsOf(weight)))
       found.push_back({weight, /*inputDim=*/2});
   }
+  return found;
+}
+
+SmallVector<VariableOp> hiddenFilters(ModuleOp module,
+                                      const Parameters &weights) {
+  Flow flow(module, weights);
+  SmallVector<VariableOp> found;
+  for (VariableOp weight : weights.all())
+    if (weight.getTensorType().getRank() > 2 &&
+        llvm::any_of(weights.usesOf(weight),
+                     [&](OpOperand *use) { return flow.isHiddenFilter(*use); }))
+      found.push_back(weight);
   return found;
 }
 

@@ -35,6 +35,10 @@ struct LinearWeight {
 llvm::SmallVector<LinearWeight> hiddenLinearWeights(mlir::ModuleOp module,
                                                     const Parameters &weights);
 
+/// Returns the filters of the convolutions behind which a weight follows.
+llvm::SmallVector<nn::VariableOp> hiddenFilters(mlir::ModuleOp module,
+                                                const Parameters &weights);
+
 } // namespace partita
 
 #endif // PARTITA_PASSES_TRAIN_LINEARLAYERS_H

@@ -440,6 +440,35 @@ def ExpandTraining : Pass<"partita-expand-training", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def MarkHiddenMatrices : Pass<"partita-mark-hidden-matrices", "::mlir::ModuleOp"> {
+  let summary = "find the weights that Muon is for";
+  let description = [{
+    What: marks the weights of linear layers, convolutions and experts behind
+    which a further weight follows. Embeddings, heads and routers stay unmarked.
+
+    Needs: the model before the rewrites that depend on a plan.
+
+    Holds afterwards: these weights have `partita.hidden_matrices`, which counts
+    the experts of a stack and is 1 for others.
+
+    Example:
+
+    ```mlir
+    nn.variable @hidden parameter : tensor<4x4xf32> = dense<1.0> : tensor<4x4xf32>
+    nn.variable @head parameter : tensor<4x2xf32> = dense<1.0> : tensor<4x2xf32>
+    func.func @forward(%x: tensor<8x4xf32>) -> tensor<8x2xf32> {
+      %v = nn.read @hidden : tensor<4x4xf32>
+      %w = nn.read @head : tensor<4x2xf32>
+      %h = nn.matmul %x, %v : tensor<8x4xf32>, tensor<4x4xf32>
+      %y = nn.matmul %h, %w : tensor<8x4xf32>, tensor<4x2xf32>
+      return %y : tensor<8x2xf32>
+    }
+    ```
+    marks `@hidden` alone.
+  }];
+  let dependentDialects = ["::partita::PartitaDialect"];
+}
+
 def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
   let summary = "append gradients and optimizer updates to @step";
   let description = [{

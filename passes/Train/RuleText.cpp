@@ -13,21 +13,41 @@ using namespace mlir;
 
 namespace partita {
 
-std::string GroupRule::parse(StringRef text, const nn::Optimizer &optimizer) {
-  nn::Hyperparameters known = optimizer.withDefaults({});
+std::string GroupRule::parse(StringRef text,
+                             std::vector<const nn::Optimizer *> &inUse) {
   StringRef settings;
   // Names of initializers may contain colons.
   std::tie(pattern, settings) = text.rsplit(':');
+  bool isValid = !pattern.empty();
   for (StringRef setting : llvm::split(settings, ',')) {
-    auto [key, number] = setting.split('=');
+    auto [key, value] = setting.split('=');
     std::string name = llvm::join(llvm::split(key.trim(), '-'), "_");
-    if (pattern.empty() || !known.count(name) ||
-        number.trim().getAsDouble(values[name]))
-      return "PATTERN:NAME=X,... such as '*.bias:weight_decay=0'; " +
-             optimizer.name.str() + " has " +
-             llvm::join(llvm::make_first_range(known), ", ");
+    if (name != "optimizer") {
+      isValid &= !value.trim().getAsDouble(values[name]);
+      continue;
+    }
+    optimizer = nn::findOptimizer(value.trim());
+    if (!optimizer)
+      return "optimizer=" + nn::optimizerNames();
+    if (optimizer->kernel() == "nn.adam" &&
+        optimizer->quantizesMoments != inUse[0]->quantizesMoments)
+      return "8 bits for all moments of Adam or for none, as --optimizer says";
+    if (!llvm::is_contained(inUse, optimizer))
+      inUse.push_back(optimizer);
   }
-  return "";
+  nn::Hyperparameters known;
+  for (const nn::Optimizer *each :
+       optimizer ? llvm::ArrayRef(optimizer) : llvm::ArrayRef(inUse))
+    known.merge(each->withDefaults({}));
+  if (!optimizer && !inUse[0]->partner.empty())
+    known.merge(nn::findOptimizer(inUse[0]->partner)->withDefaults({}));
+  for (const auto &each : values)
+    isValid &= known.count(each.first) > 0;
+  if (isValid)
+    return "";
+  return "PATTERN:NAME=X,... such as '*.bias:weight_decay=0'; " +
+         (optimizer ? optimizer : inUse[0])->name.str() + " has " +
+         llvm::join(llvm::make_first_range(known), ", ");
 }
 
 std::string AdapterRule::parse(StringRef text) {

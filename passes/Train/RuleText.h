@@ -20,8 +20,13 @@ namespace partita {
 struct GroupRule {
   llvm::StringRef pattern;
   nn::Hyperparameters values;
+  /// This is null unless the rule has optimizer=NAME.
+  const nn::Optimizer *optimizer = nullptr;
 
-  std::string parse(llvm::StringRef text, const nn::Optimizer &optimizer);
+  /// `inUse` has that of --optimizer and those of earlier rules, and gets this
+  /// rule's.
+  std::string parse(llvm::StringRef text,
+                    std::vector<const nn::Optimizer *> &inUse);
 };
 
 /// PATTERN=RANK, or all-linear alone

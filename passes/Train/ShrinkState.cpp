@@ -7,7 +7,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/SmallState.h"
-#include "dialects/NN/Optimizers/Optimizer.h"
+#include "dialects/NN/IR/Updates.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Passes.h"
 
@@ -59,9 +59,7 @@ private:
   /// A vector would save little, and cost a cast at each use. Its shape in
   /// files decides, since rewrites for some plans reshape it.
   static bool isVector(VariableOp parameter) {
-    auto saved = parameter->getAttrOfType<DenseI64ArrayAttr>(kSavedShapeAttr);
-    return llvm::count_if(saved ? saved.asArrayRef()
-                                : parameter.getTensorType().getShape(),
+    return llvm::count_if(savedShapeOf(parameter),
                           [](int64_t size) { return size > 1; }) < 2;
   }
 

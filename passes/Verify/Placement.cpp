@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Verify/Placement.h"
+#include "dialects/Dist/Interfaces/RowShards.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/Partita/Losses.h"
 #include <cmath>
@@ -90,11 +91,17 @@ bool PlacementCheck::run() {
 
 void PlacementCheck::visit(Operation *op) {
   if (auto read = dyn_cast<nn::ReadOp>(op))
-    return visitRead(read);
+    return visitRead(op, read.getVariable());
   if (nn::isUpdate(op))
     return visitUpdate(op, nn::updatedVariable(op));
   if (auto assign = dyn_cast<nn::AssignOp>(op))
     return visitUpdate(op, assign.getVariable());
+  if (auto load = dyn_cast<spmd::LoadShardOp>(op))
+    return visitRead(op, load.getVariable());
+  if (auto store = dyn_cast<spmd::StoreDirectionOp>(op))
+    return visitUpdate(op, store.getVariable());
+  if (auto scalar = dyn_cast<spmd::StepScalarOp>(op))
+    return place(op, scalar, {nn::tensorType(scalar), Layout(), Layout()});
   if (auto reduce = dyn_cast<spmd::AllReduceOp>(op))
     return visitAllReduce(reduce);
   if (isa<spmd::ReshardOp>(op))
@@ -137,23 +144,33 @@ void PlacementCheck::visit(Operation *op) {
 // Variables and results
 //===----------------------------------------------------------------------===//
 
-void PlacementCheck::visitRead(nn::ReadOp op) {
-  auto variable = symbols.lookup<nn::VariableOp>(op.getVariable());
+/// Returns the layout in which `op` reads or writes a variable.
+static LayoutAttr layoutAt(Operation *op, nn::VariableOp variable) {
+  return isa<spmd::LoadShardOp, spmd::StoreDirectionOp>(op)
+             ? RowShards(variable).getLayout()
+             : layoutOf(variable);
+}
+
+void PlacementCheck::visitRead(Operation *op, StringRef name) {
+  auto variable = symbols.lookup<nn::VariableOp>(name);
+  if (!variable)
+    return refuse(op, "'" + name + "' is no variable");
   RankedTensorType type = variable.getTensorType();
-  LayoutAttr layout = layoutOf(variable);
+  LayoutAttr layout = layoutAt(op, variable);
   if (!faultOf(gridAttr, layout, type).empty()) {
     failed = true; // Refused at the variable.
     return;
   }
   Layout lies = read(layout);
-  place(op, op.getValue(), {type, lies, lies});
+  place(op, op->getResult(0), {type, lies, lies});
 }
 
 void PlacementCheck::visitUpdate(Operation *op, StringRef name) {
   auto variable = symbols.lookup<nn::VariableOp>(name);
-
+  if (!variable)
+    return refuse(op, "'" + name + "' is no variable");
   RankedTensorType type = variable.getTensorType();
-  LayoutAttr attr = layoutOf(variable);
+  LayoutAttr attr = layoutAt(op, variable);
   const Placement *value = placementOf(op, 0);
   if (!value || !faultOf(gridAttr, attr, type).empty()) {
     failed = true;

@@ -66,7 +66,7 @@ private:
               mlir::RankedTensorType type) const;
 
   void visit(mlir::Operation *op);
-  void visitRead(nn::ReadOp op);
+  void visitRead(mlir::Operation *op, llvm::StringRef name);
   void visitUpdate(mlir::Operation *op, llvm::StringRef name);
   void visitAllReduce(spmd::AllReduceOp op);
   void visitMove(mlir::Operation *op);

@@ -149,6 +149,9 @@ private:
     const ShardedBucket &bucket = program.shardedBuckets[tensor.bucket];
     bool fits = tensor.bucketOffsets.size() == classes &&
                 bucket.elements.size() == classes && bucket.multiple > 0;
+    fits &= bucket.multiples.empty() || bucket.multiples.size() == classes;
+    for (std::int64_t multiple : bucket.multiples)
+      fits &= multiple > 0;
     std::size_t owners = 1;
     for (int axis : bucket.axes) {
       fits &= axis >= 0 && axis < static_cast<int>(program.grid.size());

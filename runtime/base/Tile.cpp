@@ -107,9 +107,12 @@ static Range ownedOf(const Program &program, const ShardedBucket &bucket,
     before = std::accumulate(bucket.weights.begin(), place, std::int64_t(0));
     all = std::accumulate(place, bucket.weights.end(), before);
   }
-  std::int64_t total = bucket.elements[program.classOfRank[worker]];
-  return {Shares::endOf(total, before, all, bucket.multiple),
-          Shares::endOf(total, before + own, all, bucket.multiple)};
+  int rankClass = program.classOfRank[worker];
+  std::int64_t total = bucket.elements[rankClass];
+  std::int64_t multiple =
+      bucket.multiples.empty() ? bucket.multiple : bucket.multiples[rankClass];
+  return {Shares::endOf(total, before, all, multiple),
+          Shares::endOf(total, before + own, all, multiple)};
 }
 
 LocalShard partita::shardOf(const Program &program, const Tensor &tensor,

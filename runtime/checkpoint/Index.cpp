@@ -88,6 +88,14 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
   if (state.bestStep > 0 || state.staleEvaluations > 0)
     root["best"] = {{"step", state.bestStep},
                     {"evaluations_since", state.staleEvaluations}};
+  if (const PlateauState &plateau = state.plateau; plateau.best)
+    root["plateau"] = {{"best", *plateau.best},
+                       {"bad_evaluations", plateau.badEvaluations},
+                       {"cooldown", plateau.cooldown},
+                       {"reductions", plateau.reductions}};
+  if (state.owesEvaluation || state.owesEpochEnd)
+    root["owes"] = {{"evaluation", state.owesEvaluation},
+                    {"epoch_end", state.owesEpochEnd}};
   if (!state.engines.empty())
     root["engines"] = state.engines;
   const RunIdentity &identity = index.identity;
@@ -177,6 +185,13 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
     index.state.bestStep = count(root["best"], "step");
     index.state.staleEvaluations = count(root["best"], "evaluations_since");
   }
+  if (const Json &plateau = memberOf(root, "plateau"); !plateau.is_null())
+    index.state.plateau = {
+        number(plateau, "best"), count(plateau, "bad_evaluations"),
+        count(plateau, "cooldown"), count(plateau, "reductions")};
+  const Json &owed = memberOf(root, "owes");
+  index.state.owesEvaluation = memberOf(owed, "evaluation") == true;
+  index.state.owesEpochEnd = memberOf(owed, "epoch_end") == true;
   for (const auto &each : memberOf(root, "engines").items())
     index.state.engines[each.key()] = int(std::min<std::int64_t>(
         count(root["engines"], each.key().c_str()), kMostEngineChoices - 1));

@@ -42,6 +42,12 @@ struct FileChecksum {
   std::string hash;
 };
 
+/// This is what ReduceLROnPlateau remembers.
+struct PlateauState {
+  std::optional<double> best;
+  std::int64_t badEvaluations = 0, cooldown = 0, reductions = 0;
+};
+
 /// The state of a run beside its tensors. Random numbers need none: they are
 /// functions of seed, step and position.
 struct RunState {
@@ -64,6 +70,10 @@ struct RunState {
   /// The engines that were timed, or that replace faulty ones, by
   /// "PLATFORM: CALL"; see `engineChoices`.
   std::map<std::string, int> engines = {};
+  PlateauState plateau = {};
+  /// These are true from the end of a step until its evaluation, and its call
+  /// of --callback epoch, are done. A resumed run makes up for them.
+  bool owesEvaluation = false, owesEpochEnd = false;
 };
 
 /// The checksum of the bytes that are added, however they are divided.

@@ -86,6 +86,11 @@ Loader::Loader(const Program &program, const DataSet &data, int rank,
     lookahead = std::max<std::int64_t>(
         {2, (2 * dataset->server->workers + rows - 1) / rows,
          counted ? grouping.perStep : 0});
+    // Where a worker makes a whole batch, each has one to make.
+    if (dataset->jointRows > 1)
+      lookahead =
+          std::max(lookahead, (dataset->server->workers + 1) *
+                                  dataset->jointRows / program.inputBatch());
   }
   if (this->reading == Reading::ahead)
     thread = std::thread([this] { serve(); });

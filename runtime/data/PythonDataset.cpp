@@ -81,10 +81,14 @@ void PythonDataset::open(const DataRequest &request,
   data.samples = self.samples = found["samples"];
   data.labelsVary = true;
   self.digest = found["digest"];
+  data.batchRows = self.batchRows = found.value("batch_rows", 0);
+  data.isEndless = found.value("is_endless", false);
+  self.jointRows = found.value("joint_rows", 1);
   int workers = self.server->workers;
-  data.notes.push_back(data.name + " has " + std::to_string(data.samples) +
-                       " samples, which " + std::to_string(workers) +
-                       (workers == 1 ? " worker makes" : " workers make"));
+  if (data.batchRows == 0)
+    data.notes.push_back(data.name + " has " + std::to_string(data.samples) +
+                         " samples, which " + std::to_string(workers) +
+                         (workers == 1 ? " worker makes" : " workers make"));
   for (const Json &note : found["notes"])
     data.notes.push_back(data.name + " " + stringOrEmpty(note));
   const Json &given = found["inputs"];
@@ -107,6 +111,11 @@ void PythonDataset::open(const DataRequest &request,
   self.description = dumpJson(found) + '\n';
   if (request.withLabels)
     prepareLabels(program, data);
+}
+
+void PythonDataset::skipTo(std::int64_t id) const {
+  if (batchRows > 0)
+    SampleQueue::visit(*this, {id}, [](std::int64_t, const std::byte *) {});
 }
 
 //===----------------------------------------------------------------------===//
@@ -220,8 +229,11 @@ void SampleQueue::receive() {
     throw Error("the Python process of " + dataset.name + " has died");
   if (answer.contains("error")) {
     std::int64_t id = answer["sample"];
-    throw Error("sample " + std::to_string(id % dataset.samples) + " of " +
-                dataset.name + " " + stringOrEmpty(answer["error"]));
+    id %= dataset.samples;
+    throw Error((dataset.batchRows > 0
+                     ? "batch " + std::to_string(id / dataset.batchRows)
+                     : "sample " + std::to_string(id)) +
+                " of " + dataset.name + " " + stringOrEmpty(answer["error"]));
   }
   const Dims &ids = received.emplace_back(std::move(ordered.front()));
   ordered.pop_front();

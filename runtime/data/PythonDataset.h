@@ -36,7 +36,12 @@ public:
   void compareHosts(const Program &program, const std::string &lines,
                     DataSet &data);
 
+  /// Returns when a stream has been read up to a sample.
+  void skipTo(std::int64_t id) const;
+
   std::shared_ptr<const SampleServer> server;
+  /// A worker makes so many samples at once.
+  std::int64_t jointRows = 1;
   /// The ranks that get their samples from this host's server.
   std::vector<int> localRanks;
   /// Identifies the samples for checkpoints.
@@ -47,7 +52,7 @@ private:
 
   std::string name, description;
   /// Its place among the server's data sets.
-  std::int64_t number = 0, samples = 0;
+  std::int64_t number = 0, samples = 0, batchRows = 0;
   Descriptor memory;
 };
 

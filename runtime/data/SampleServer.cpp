@@ -153,8 +153,8 @@ Json partita::describeDatasets(const DataOptions &options, std::uint64_t seed) {
   Json request = {{"seed", seed}, {"datasets", Json::array()}};
   for (const std::string &path : options.datasets())
     if (std::optional<DatasetName> dataset = DatasetName::parse(path))
-      request["datasets"].push_back(
-          Json::array({dataset->file, dataset->name}));
+      request["datasets"].push_back(Json::array(
+          {dataset->file, dataset->name, /*evaluates=*/path != options.path}));
   return request;
 }
 

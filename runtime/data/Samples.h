@@ -76,6 +76,10 @@ struct DataSet {
   bool labelsVary = false;
   /// This is set if workers make the samples, which are then ordered ahead.
   std::shared_ptr<PythonDataset> dataset;
+  /// A DataLoader's samples are the rows of its batches, which have this size.
+  std::int64_t batchRows = 0;
+  /// True if `samples` only stands for the unknown length of a stream.
+  bool isEndless = false;
   /// Under --loss dpo, this has the reference model's log-ratios of each row.
   /// The run fills it before its first step.
   std::shared_ptr<std::vector<float>> reference;

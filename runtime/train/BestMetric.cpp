@@ -7,6 +7,10 @@
 
 #include "train/BestMetric.h"
 
+#include "base/CommandLine.h"
+#include "data/FileNames.h"
+
+#include <algorithm>
 #include <cmath>
 #include <regex>
 
@@ -24,6 +28,23 @@ std::optional<BestMetric> BestMetric::parse(std::string text) {
       name,
       std::regex("loss|perplexity|error|(^|_)(r?mse|mae)$", std::regex::icase));
   return BestMetric{name, parts[2].matched ? parts[2] == "max" : !isCost};
+}
+
+void BestMetric::addOption(CommandLine &line, const std::string &flag,
+                           const std::string &help) {
+  line.option(flag, "NAME[:min|max]", help, [this](const std::string &given) {
+    std::optional<BestMetric> metric = parse(given);
+    *this = metric.value_or(*this);
+    return metric ? "" : "a name, perhaps with :min or :max";
+  });
+}
+
+std::string BestMetric::checkAmong(const std::vector<std::string> &names,
+                                   const char *flag) const {
+  if (std::count(names.begin(), names.end(), name) > 0)
+    return "";
+  return flag +
+         (": found '" + name + "', expected one of " + quoteNames(names));
 }
 
 /// Returns the figures by name. Of two with one name, the first counts.

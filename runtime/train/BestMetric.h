@@ -12,10 +12,15 @@
 
 namespace partita {
 
-/// This is what --best-metric gives.
+class CommandLine;
+
+/// This is what --best-metric and --plateau-metric give.
 struct BestMetric {
   /// Returns nothing unless `text` is NAME, NAME:min or NAME:max.
   static std::optional<BestMetric> parse(std::string text);
+
+  void addOption(CommandLine &line, const std::string &flag,
+                 const std::string &help);
 
   /// Returns NaN if an evaluation lacks the figure.
   double valueIn(const EvaluationResult &result) const;
@@ -23,6 +28,10 @@ struct BestMetric {
   /// Returns the names that `program` reports, with `topK` as --top-k.
   static std::vector<std::string> namesOf(const Program &program,
                                           std::int64_t topK);
+
+  /// Returns what is wrong with `flag` if the metric is none of `names`, or "".
+  std::string checkAmong(const std::vector<std::string> &names,
+                         const char *flag) const;
 
   /// This is a key of the metrics file, without "eval_".
   std::string name = "loss";

@@ -10,10 +10,12 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
   BestMetric.cpp
   BucketMembers.cpp
+  CallerLink.cpp
   CheckpointLoading.cpp
   Checkpointing.cpp
   CodedMean.cpp
   DilocoSync.cpp
+  EpochEnd.cpp
   Evaluation.cpp
   ExpertLoad.cpp
   ForwardBatches.cpp
@@ -31,6 +33,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   LrSchedule.cpp
   Mixing.cpp
   ModelValues.cpp
+  OptimizerStart.cpp
   Options.cpp
   Outputs.cpp
   Rank.cpp
@@ -42,6 +45,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Report.cpp
   Resumption.cpp
   RunProgram.cpp
+  ScheduleTable.cpp
   Scores.cpp
   SelfCheck.cpp
   SiteState.cpp

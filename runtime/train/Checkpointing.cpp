@@ -252,7 +252,7 @@ void Checkpointing::onPause(const StepControl &due) {
 std::string Checkpointing::onFault(const Fault &fault, const Replay &replay) {
   if (!saver)
     return "";
-  if (saver->savesInPlace())
+  if (saver->savesInPlace() && state.step != fault.step - 1)
     return "; nothing more is saved, because the run keeps no snapshot (see "
            "--snapshots)";
   state = snapshotState;

@@ -7,6 +7,7 @@
 
 #include "io/NpyFile.h"
 #include "train/Callback.h"
+#include "train/CallerLink.h"
 #include "train/ForwardBatches.h"
 #include "train/Variables.h"
 
@@ -24,8 +25,15 @@ public:
 
   void control(std::int64_t step, StepControl &due) const override {
     // The last checkpoint has to know whether its parameters are the best.
-    due.evaluates =
-        isRegular(step) || (step == plan->last && !options.keepBest.empty());
+    due.evaluates = isRegular(step) ||
+                    (step == plan->last &&
+                     (!options.keepBest.empty() || options.asksForMetrics));
+  }
+
+  void onStepEnd(StepResult &) override {
+    state.owesEvaluation =
+        isRegular(state.step) &&
+        (options.asksForMetrics || options.schedule.followsPlateaus());
   }
 
   void onPause(const StepControl &due) override {
@@ -39,6 +47,8 @@ public:
       } catch (const BrokenAssumption &error) {
         // As a fault of the next step, it ends the run with this step saved.
         run.fault.note(state.step + 1, Fault::assumption, error.what());
+      } catch (const CallerError &error) {
+        noteCallerError(run, error);
       }
     });
   }
@@ -56,8 +66,14 @@ public:
   void onRunEnd() override {
     if (options.evaluates() && !run.signal && evaluatedStep != state.step)
       run.withModel([this] { evaluate(); });
-    if (!options.predict.empty() && !run.signal)
-      run.withModel([this] { predict(); });
+    if (options.predict.empty() || run.signal)
+      return;
+    run.withModel(
+        [this] { predict(options.predict, options.predictsToFile()); });
+    if (run.isLoggingRank() && !run.signal)
+      std::printf("predictions         %lld samples written to '%s'\n",
+                  static_cast<long long>(run.job.evaluation.samples),
+                  options.predict.c_str());
   }
 
 private:
@@ -65,9 +81,7 @@ private:
   bool isRegular(std::int64_t step) const {
     if (!options.evalsEachEpoch)
       return isDue(step, options.evalEvery);
-    return plan && step > plan->first &&
-           plan->positionAfter(step).epoch !=
-               plan->positionAfter(step - 1).epoch;
+    return plan && plan->endsEpoch(step);
   }
 
   void evaluate();
@@ -75,7 +89,9 @@ private:
   /// towards early stopping.
   void compareWithBest(const EvaluationResult &result);
   void report(const EvaluationResult &result);
-  void predict();
+  /// Lets the caller score all predictions.
+  void addCallersMetrics(EvaluationResult &result);
+  void predict(const std::string &target, bool oneFile);
 
   std::int64_t evaluatedStep = -1;
 };
@@ -147,10 +163,43 @@ void Evaluation::evaluate() {
   if (options.topK > 0)
     result.topKAccuracy = sums[topKHits] / labels;
   result.scores = scores.finish(run.world, result.samples);
+  if (options.asksForMetrics)
+    addCallersMetrics(result);
+  if (run.signal)
+    return;
   if (run.isFirst())
     report(result);
   if (options.tracksBest())
     compareWithBest(result);
+  const LrSchedule &schedule = options.schedule;
+  if (std::exchange(state.owesEvaluation, false) && schedule.followsPlateaus())
+    schedule.observe(schedule.metric.valueIn(result), state.plateau);
+}
+
+void Evaluation::addCallersMetrics(EvaluationResult &result) {
+  predict(options.callbackFolder, /*oneFile=*/false);
+  if (run.signal)
+    return;
+  std::vector<std::string> names;
+  for (const auto &metric : askCaller(run, "metrics")) {
+    names.push_back(metric.first);
+    // The caller's definition of a figure replaces the program's.
+    auto &own = result.scores.own;
+    own.erase(std::remove_if(
+                  own.begin(), own.end(),
+                  [&](const auto &each) { return each.first == metric.first; }),
+              own.end());
+    own.push_back(metric);
+    if (metric.first == "accuracy")
+      result.accuracy.reset();
+    else if (metric.first == "perplexity")
+      result.perplexity.reset();
+    else if (metric.first == "dice" || metric.first == "iou")
+      (metric.first == "dice" ? result.scores.dice : result.scores.iou).clear();
+  }
+  if (std::string problem = checkMetricNames(options, program, names);
+      !problem.empty() && !run.signal)
+    throw CallerError(problem);
 }
 
 void Evaluation::compareWithBest(const EvaluationResult &result) {
@@ -159,7 +208,8 @@ void Evaluation::compareWithBest(const EvaluationResult &result) {
   if (!metric.improves(value, state.bestValue)) {
     // A run that is continued must stop where an unbroken one would.
     state.staleEvaluations +=
-        plan && state.step > plan->first && isRegular(state.step);
+        state.owesEvaluation ||
+        (plan && state.step > plan->first && isRegular(state.step));
     return;
   }
   state.bestValue = value;
@@ -218,11 +268,9 @@ void Evaluation::report(const EvaluationResult &result) {
   std::fflush(stdout);
 }
 
-void Evaluation::predict() {
-  const std::string &target = options.predict;
+void Evaluation::predict(const std::string &target, bool oneFile) {
   std::vector<std::unique_ptr<NpyWriter>> writers;
   if (run.isFirst()) {
-    bool oneFile = options.predictsToFile();
     for (const Tensor &tensor : program.predictions) {
       Dims dims = tensor.dims;
       dims[0] = run.job.evaluation.samples;
@@ -273,10 +321,6 @@ void Evaluation::predict() {
     return;
   for (auto &writer : writers)
     writer->commit();
-  if (run.isLoggingRank())
-    std::printf("predictions         %lld samples written to '%s'\n",
-                static_cast<long long>(run.job.evaluation.samples),
-                target.c_str());
 }
 
 std::unique_ptr<Callback> partita::makeEvaluation(RankContext &run) {

@@ -9,6 +9,7 @@
 
 #include "base/HostShare.h"
 #include "base/ServerGroups.h"
+#include "data/FileNames.h"
 #include "data/OpenData.h"
 #include "data/PythonDataset.h"
 #include "io/TrainingNotes.h"
@@ -48,8 +49,15 @@ void Job::openInputs(const std::string &serverName,
         /*hasOtherHosts=*/ranksOnMachine < program.ranks());
   values.emplace(program, options.weights, needs);
   if (options.trains()) {
+    if (!options.schedule.table.empty())
+      scheduleTable = {options.schedule.table, program.scheduleColumns};
+    if (!options.optimizerState.empty() && !checkpoints.resumed)
+      optimizerStart.emplace(program, options.optimizerState);
     training = openTrainingData(program, options.data, options.seed, server);
     plan.emplace(options, training, program.globalBatch, checkpoints.start());
+    // The watchdog would take the time to reach a stream's place for a hang.
+    if (training.dataset && plan->first > 0 && plan->first < plan->last)
+      training.dataset->skipTo(plan->sampleAfter(plan->first, /*place=*/0));
   }
   if (options.evaluates() || !options.predict.empty()) {
     // The best step is told by the subset val of --data, if it has one.
@@ -58,9 +66,13 @@ void Job::openInputs(const std::string &serverName,
                           source.validationSplit == 0;
     if (choosesBlindly && options.predict.empty() && !server)
       source.evalPath = source.path;
-    evaluation = openEvaluationData(program, source, options.seed,
-                                    /*withLabels=*/options.evaluates(),
-                                    !options.predict.empty(), server);
+    evaluation = openEvaluationData(
+        program, source, options.seed,
+        /*withLabels=*/options.evaluates(),
+        !options.predict.empty() || options.asksForMetrics, server);
+    if (evaluation.isEndless)
+      throw Error(evaluation.name + " is the stream to train on, which has no "
+                                    "end; give another as --eval-data");
     if (evaluation.samples == 0)
       throw Error(evaluation.name + " has no samples to evaluate");
     if (choosesBlindly && evaluation.samples == training.samples)
@@ -123,6 +135,14 @@ void Job::describe(const std::string &digests) {
   describeReplicas(program, index);
   if (resumed || checkpoints.store)
     index.identity = identifyRun(program, options, model, training, evaluation);
+  if (!scheduleTable.idleColumns.empty())
+    std::fprintf(
+        stderr,
+        "warning: no trained parameter follows %s of --schedule-table\n",
+        quoteNames(scheduleTable.idleColumns).c_str());
+  if (!scheduleTable.digest.empty())
+    index.identity.settings[kScheduleTableFlag] =
+        "a table with the checksum " + scheduleTable.digest;
   if (!resumed)
     return;
   hasStartWeights =

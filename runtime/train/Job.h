@@ -12,8 +12,10 @@
 #include "checkpoint/Saver.h"
 #include "data/StartValues.h"
 #include "trace/Expected.h"
+#include "train/OptimizerStart.h"
 #include "train/Outputs.h"
 #include "train/Resumption.h"
+#include "train/ScheduleTable.h"
 #include "train/StepPlan.h"
 
 namespace partita {
@@ -52,6 +54,9 @@ public:
   bool oneProcess = true;
   int ranksOnMachine = 1;
   std::optional<StartValues> values;
+  /// Only a new run has this.
+  std::optional<OptimizerStart> optimizerStart;
+  ScheduleTable scheduleTable;
   /// A data set is empty if the run does not use it. The second also serves
   /// predictions.
   DataSet training, evaluation;

@@ -126,7 +126,8 @@ void Logging::onTrainBegin() {
   takenRoutes().reset();
   run.progress.emplace(!run.isLoggingRank(), /*rewrites=*/run.job.oneProcess,
                        *plan, tokensOfSample(program));
-  if (run.isLoggingRank() && plan->samples % plan->batch != 0)
+  if (run.isLoggingRank() && plan->samples % plan->batch != 0 &&
+      !plan->isEndless)
     std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
                 "a batch\n",
                 static_cast<long long>(plan->samples % plan->batch),
@@ -151,9 +152,9 @@ void Logging::onStepEnd(StepResult &result) {
     tellScale(result.nextLossScale, result.unscale == 0);
   openLines.push_back(
       {state.step, plan->positionAfter(state.step - 1).epoch + 1, /*loss=*/0,
-       options.schedule.rate(options.lr, state.step - 1, plan->last),
-       state.seconds, double(plan->batch) / secondsSince(result.start),
-       result.hostNorm, lossScale});
+       run.scheduleAfter(state.step - 1)["lr"], state.seconds,
+       double(plan->batch) / secondsSince(result.start), result.hostNorm,
+       lossScale});
 }
 
 void Logging::tellScale(double scale, bool wasSkipped) {

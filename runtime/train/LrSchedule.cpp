@@ -8,6 +8,7 @@
 #include "train/LrSchedule.h"
 
 #include "base/CommandLine.h"
+#include "checkpoint/Index.h"
 #include "text/Quantity.h"
 
 #include <algorithm>
@@ -34,10 +35,10 @@ bool LrSchedule::setWarmup(const std::string &text) {
 }
 
 void LrSchedule::addOptions(CommandLine &line) {
-  line.choice(
-      "--lr-schedule",
-      {"constant", "linear", "cosine", "polynomial", "step", "inverse-sqrt"},
-      "how the learning rate decays (default constant)", kind);
+  line.choice("--lr-schedule",
+              {"constant", "linear", "cosine", "polynomial", "step",
+               "inverse-sqrt", "plateau"},
+              "how the learning rate decays (default constant)", kind);
   line.option(
       "--warmup", "N",
       "raise the learning rate from 0 over N steps, or over a share of "
@@ -56,13 +57,50 @@ void LrSchedule::addOptions(CommandLine &line) {
       "schedule step: decay every N steps (default: a third of the run)",
       stepSize, 1);
   line.number("--lr-gamma", "X",
-              "schedule step: decay by this factor (default 0.1)", gamma, 0, 1);
+              "schedules step and plateau: decay by this factor (default 0.1)",
+              gamma, 0, 1);
   line.number("--lr-power", "X",
               "schedule polynomial: the exponent (default 0.9)", power, 0);
+  metric.addOption(
+      line, "--plateau-metric",
+      "schedule plateau: the figure of the evaluations (default loss)");
+  line.integer("--plateau-patience", "N",
+               "schedule plateau: decay after more than N evaluations that are "
+               "no better (default 10)",
+               patience, 0);
+  line.number("--plateau-threshold", "X",
+              "schedule plateau: the least gain that counts (default 0.0001)",
+              threshold, 0);
+  line.choice("--plateau-threshold-mode", {"rel", "abs"},
+              "whether that gain is relative or absolute (default rel)",
+              thresholdMode);
+  line.integer(
+      "--plateau-cooldown", "N",
+      "schedule plateau: ignore N evaluations after a decay (default 0)",
+      cooldown, 0);
+  line.text("--schedule-table", "FILE",
+            "a CSV file with the rate by step, and the rate, momentum and "
+            "decay of groups",
+            table, CommandLine::Path::input);
 }
 
-double LrSchedule::rate(double peak, std::int64_t done,
-                        std::int64_t all) const {
+void LrSchedule::observe(double value, PlateauState &state) const {
+  std::optional<double> bar = state.best;
+  if (bar)
+    *bar += (metric.isMaximized ? threshold : -threshold) *
+            (thresholdMode == "rel" ? *bar : 1);
+  bool isBetter = metric.improves(value, bar);
+  if (isBetter)
+    state.best = value;
+  state.badEvaluations =
+      isBetter || state.cooldown > 0 ? 0 : state.badEvaluations + 1;
+  state.cooldown -= state.cooldown > 0;
+  if (state.badEvaluations > patience)
+    state = {state.best, /*badEvaluations=*/0, cooldown, state.reductions + 1};
+}
+
+double LrSchedule::rate(double peak, std::int64_t done, std::int64_t all,
+                        std::int64_t reductions) const {
   all = steps.value_or(all);
   // A share is rounded up, as in transformers.
   auto rising = warmup + std::int64_t(std::ceil(warmupShare * double(all)));
@@ -84,6 +122,14 @@ double LrSchedule::rate(double peak, std::int64_t done,
     double timescale = rising > 0 ? double(rising) : 10000;
     return std::max(minimum,
                     peak / std::sqrt(1 + double(done - rising) / timescale));
+  }
+  // PyTorch leaves out a smaller change.
+  constexpr double kLeastChange = 1e-8;
+  for (; followsPlateaus() && reductions > 0; --reductions) {
+    double lower = std::max(minimum, peak * gamma);
+    if (peak - lower <= kLeastChange)
+      break;
+    peak = lower;
   }
   return peak;
 }

@@ -49,6 +49,11 @@ static bool isRecipe(const std::string &name) {
                                               "--interpolation",
                                               "--flip-axes",
                                               "--lr-power",
+                                              "--plateau-metric",
+                                              "--plateau-patience",
+                                              "--plateau-threshold",
+                                              "--plateau-threshold-mode",
+                                              "--plateau-cooldown",
                                               "--validation-split"};
   return names.count(name) > 0;
 }
@@ -107,6 +112,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       "--weights", "FILE",
       "start from these parameters (.safetensors, or a directory of --save)",
       o.weights, Path::input);
+  line.text("--optimizer-state", "FILE",
+            "start from these moments (.safetensors), whose age "
+            "--schedule-table gives",
+            o.optimizerState, Path::input);
 
   line.heading("Checkpoints");
   line.text(
@@ -208,16 +217,11 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.text("--keep-best", "DIR",
             "write the parameters of the best evaluation to DIR", o.keepBest,
             Path::outputDirectory);
-  line.option(
-      "--best-metric", "NAME[:min|max]",
+  o.bestMetric.addOption(
+      line, "--best-metric",
       "the figure that tells the best evaluation, such as accuracy or "
       "dice (default loss); losses and errors are minimised, and others "
-      "maximised",
-      [&o](const std::string &given) {
-        std::optional<BestMetric> metric = BestMetric::parse(given);
-        o.bestMetric = metric.value_or(o.bestMetric);
-        return metric ? "" : "a name, perhaps with :min or :max";
-      });
+      "maximised");
   line.integer("--early-stopping", "N",
                "end the run after N evaluations in a row that are not the best",
                o.patience, 1);
@@ -225,6 +229,19 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       "--predict", "OUT",
       "write the model's outputs: OUT.npy, or a directory with one file each",
       o.predict, Path::outputFile);
+  line.option("--callback", "metrics,epoch",
+              "wait for another process to score the predictions of each "
+              "evaluation, or to see the weights of each epoch",
+              [&o](const std::string &given) {
+                o.asksForMetrics |= given != "epoch";
+                o.asksAfterEpochs |= given != "metrics";
+                return given == "metrics" || given == "epoch" ||
+                               given == "metrics,epoch"
+                           ? ""
+                           : "metrics, epoch or metrics,epoch";
+              });
+  line.text("--callback-dir", "DIR", "where that process finds its requests",
+            o.callbackFolder, Path::outputDirectory);
   line.text("--save", "DIR",
             "write the parameters to DIR/parameters.safetensors", o.save,
             Path::outputDirectory)
@@ -339,6 +356,19 @@ void partita::checkOptions(const Options &options) {
     throw UsageError(
         "--early-stopping needs evaluations, expected --eval-every N "
         "or --eval-every epoch");
+  if (options.schedule.followsPlateaus() && options.trains() &&
+      !options.evaluatesRegularly())
+    throw UsageError("--lr-schedule plateau needs evaluations, expected "
+                     "--eval-every N or --eval-every epoch");
+  if ((options.asksForMetrics || options.asksAfterEpochs) ==
+      options.callbackFolder.empty())
+    throw UsageError("--callback and --callback-dir need each other");
+  if (options.asksForMetrics && !options.evaluates())
+    throw UsageError("--callback metrics needs an evaluation, expected --eval "
+                     "or --eval-every N");
+  if (!options.optimizerState.empty() && options.schedule.table.empty())
+    throw UsageError("--optimizer-state needs the prior_updates of "
+                     "--schedule-table; to continue a run, use --resume");
   if (options.bestMetric.name != "loss" && !options.tracksBest())
     throw UsageError("--best-metric is for --keep-best or --early-stopping, "
                      "expected one of them");
@@ -366,9 +396,21 @@ void partita::checkOptions(const Options &options) {
         "--save would overwrite --keep-best, expected two directories");
 }
 
+std::string partita::checkMetricNames(const Options &options,
+                                      const Program &program,
+                                      const std::vector<std::string> &more) {
+  NameList names = BestMetric::namesOf(program, options.topK);
+  names.insert(names.end(), more.begin(), more.end());
+  std::string problem = options.bestMetric.checkAmong(names, "--best-metric");
+  return problem.empty()
+             ? options.schedule.metric.checkAmong(names, "--plateau-metric")
+             : problem;
+}
+
 static void checkAgainstProgram(const Options &options,
                                 const Program &program) {
-  if (options.schedule.minimum > options.lr && options.resume.empty())
+  if (options.schedule.minimum > options.lr && options.resume.empty() &&
+      options.schedule.table.empty())
     throw UsageError(
         "--min-lr is above the learning rate, expected at most --lr");
   if (!options.checkpoint.empty() && !program.isResumable)
@@ -377,10 +419,15 @@ static void checkAgainstProgram(const Options &options,
   if (options.topK > 0 && !program.evalLabelRank)
     throw UsageError("--top-k: this program has no class scores, expected one "
                      "with a cross-entropy loss");
-  if (NameList names = BestMetric::namesOf(program, options.topK);
-      !std::count(names.begin(), names.end(), options.bestMetric.name))
-    throw UsageError("--best-metric: found '" + options.bestMetric.name +
-                     "', expected one of " + quoteNames(names));
+  if (std::string problem = checkMetricNames(options, program);
+      !problem.empty() && !options.asksForMetrics)
+    throw UsageError(problem);
+  if (options.asksForMetrics && program.predictions.empty())
+    throw UsageError(
+        "--callback metrics: this program has no outputs to predict");
+  if (options.gradientNorm && program.gossip && !program.directed.empty())
+    throw UsageError("--grad-norm needs the mean gradient of the replicas, "
+                     "which muon and adafactor do not keep; leave it out");
   if (options.channel == "nccl" && program.target != "cuda")
     throw UsageError("--channel: found 'nccl', expected mpi or threads; this "
                      "program was compiled for CPUs");

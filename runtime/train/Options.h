@@ -82,7 +82,11 @@ struct Options {
   /// A .npy file or a folder, or empty.
   std::string predict;
 
-  std::string weights;
+  /// The run asks its caller through this directory; see CallerLink.h.
+  std::string callbackFolder;
+  bool asksForMetrics = false, asksAfterEpochs = false;
+
+  std::string weights, optimizerState;
   std::string save;
   /// "on", "off" or "auto": whether files hold frozen weights that the model
   /// has.
@@ -152,6 +156,11 @@ void addProgramOptions(CommandLine &line, Options &options,
 
 /// Throws the `UsageError`s that do not depend on the program.
 void checkOptions(const Options &options);
+
+/// Returns what is wrong with the metrics that `options` name, or "". An
+/// evaluation has those of the program, and `more`.
+std::string checkMetricNames(const Options &options, const Program &program,
+                             const std::vector<std::string> &more = {});
 
 /// Throws `UsageError`.
 Options parseOptions(int argc, const char *const *argv, const Program &program);

@@ -42,6 +42,7 @@ void partita::checkOutputs(const Options &options, const Program &program) {
   checkOutput("--checkpoint", options.checkpoint, /*isDirectory=*/true);
   checkOutput("--keep-best", options.keepBest, /*isDirectory=*/true);
   checkOutput("--tensorboard", options.tensorBoard, /*isDirectory=*/true);
+  checkOutput("--callback-dir", options.callbackFolder, /*isDirectory=*/true);
   checkOutput("--predict", options.predict, !options.predictsToFile());
   checkOutput("--trace", options.trace, /*isDirectory=*/false);
   checkOutput("--dump-step", options.dumpStep, /*isDirectory=*/false);

@@ -62,6 +62,10 @@ RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
   rank.lr = static_cast<float>(job.options.lr);
   loadVariables(program, *job.values, rank, job.threads,
                 world.rank == 0 && !job.options.quiet);
+  if (job.optimizerStart) {
+    job.optimizerStart->load(rank);
+    state.plateau = job.optimizerStart->plateau;
+  }
   steps = std::make_unique<StepRunner>(program, rank, log, checks.get(),
                                        job.overlaps);
   if (hasAverages(program))
@@ -76,6 +80,17 @@ void RankContext::stop() noexcept {
     hostArena->downloads().finish();
   }
   compute->finish();
+}
+
+std::map<std::string, double>
+RankContext::scheduleAfter(std::int64_t done) const {
+  std::map<std::string, double> row = job.scheduleTable.rowOf(done + 1);
+  row.emplace("lr", job.options.lr);
+  for (auto &[column, value] : row)
+    if (column.rfind("lr", 0) == 0 && job.plan)
+      value = job.options.schedule.rate(value, done, job.plan->last,
+                                        state.plateau.reductions);
+  return row;
 }
 
 void RankContext::waitFor(Activity activity,

@@ -42,6 +42,10 @@ struct RankContext {
            state.staleEvaluations >= job.options.patience;
   }
 
+  /// Returns the rates, momenta and decays of the step after `done` steps, by
+  /// their columns in --schedule-table. "lr" is always among them.
+  std::map<std::string, double> scheduleAfter(std::int64_t done) const;
+
   /// Calls `work` and counts its time as waiting.
   void waitFor(Activity activity, const std::function<void()> &work);
   /// Makes `fault` and `signal` those of all ranks. The streams are idle.
@@ -82,6 +86,8 @@ struct RankContext {
 
   RunState state;
   Fault fault;
+  /// All ranks know this at once; see CallerLink.h.
+  bool hasCallerFailed = false;
   /// The signal that all ranks have agreed to stop for, or 0.
   int signal = 0;
 

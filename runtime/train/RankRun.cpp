@@ -23,7 +23,7 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   for (auto make :
        {makeLogitsCheck, makeGradientInspection, makeMixing, makeBalance,
         makeTraceFile, makeReplicaChecks, makeExpertLoad, makeEvaluation,
-        makeLogging, makeReference, makeCheckpointing})
+        makeLogging, makeEpochEnd, makeReference, makeCheckpointing})
     callbacks.push_back(make(run));
   return callbacks;
 }
@@ -114,7 +114,8 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
     return runSelfCheck(run, checks);
   scanLabels(run);
   if (job.plan)
-    run.sync->check(job.training, job.options.data.shuffle,
+    run.sync->check(job.training,
+                    job.options.data.shuffle || job.training.batchRows > 0,
                     /*hasThreads=*/job.beacons[run.world.rank] != nullptr);
   // A start that is refused must leave the metrics of the run as they are.
   if (run.isFirst())

@@ -240,12 +240,13 @@ void ProgressLine::step(std::int64_t done, double loss, double seconds) {
                 " tokens/s"
           : "";
   char text[240];
-  int length = std::snprintf(
-      text, sizeof(text),
-      "epoch %" PRId64 "/%" PRId64 "  step %" PRId64 "/%" PRId64
-      "  loss %.6g  %.4g samples/s%s  %s left",
-      epoch, plan.positionAfter(plan.last - 1).epoch + 1, inEpoch,
-      plan.perEpoch, loss, rate, tokens.c_str(), durationOf(left).c_str());
+  int length =
+      std::snprintf(text, sizeof(text),
+                    "epoch %" PRId64 "/%" PRId64 "  step %" PRId64 "/%" PRId64
+                    "  loss %.6g  %.4g samples/s%s  %s left",
+                    epoch, plan.positionAfter(plan.last - 1).epoch + 1, inEpoch,
+                    plan.isEndless ? plan.last : plan.perEpoch, loss, rate,
+                    tokens.c_str(), durationOf(left).c_str());
   if (epochEnds)
     std::snprintf(text + length, sizeof(text) - length, "  (mean loss %.6g)",
                   epochLoss / double(epochCount));

@@ -10,6 +10,7 @@
 #include "checkpoint/ReplicaFile.h"
 #include "io/File.h"
 #include "text/Quantity.h"
+#include "train/ScheduleTable.h"
 
 #include <set>
 
@@ -187,6 +188,14 @@ private:
 void partita::continueOptions(Options &options, const CheckpointIndex &before,
                               const Program &program) {
   adoptRecipe(options, before.options, program);
+  if (options.trains() && options.schedule.table.empty() &&
+      before.identity.settings.count(kScheduleTableFlag) > 0)
+    throw Error("the run of the checkpoint follows a --schedule-table; give "
+                "that again, or another");
+  if (options.trains() && options.schedule.followsPlateaus() &&
+      !options.evaluatesRegularly())
+    throw Error("the run of the checkpoint has --lr-schedule plateau; give "
+                "--eval-every again, or another schedule");
   Texts settings(program.settings.begin(), program.settings.end());
   // A program without settings does not tell whether its rate was chosen.
   if (options.recipe.count("--lr") == 0 && !settings.empty() &&

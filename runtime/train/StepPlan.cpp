@@ -18,8 +18,19 @@ StepPlan::StepPlan(const Options &options, const DataSet &data,
     : samples(data.samples), batch(batch), perEpoch(samples / batch),
       first(start.step),
       last(std::max(first, options.steps.value_or(INT64_MAX))),
-      options(options), origin(start.position),
+      isEndless(data.isEndless), options(options),
+      shuffles(options.data.shuffle && data.batchRows == 0),
+      origin(start.position),
       rest(std::max<std::int64_t>(0, samples - origin.sample) / batch) {
+  if (data.batchRows > 0 && batch % data.batchRows != 0)
+    throw Error(data.name + " makes batches of " +
+                std::to_string(data.batchRows) + ", and a step takes " +
+                std::to_string(batch) +
+                " samples; give --batch that size, or a multiple of it");
+  if (isEndless &&
+      (!options.steps || options.evalsEachEpoch || options.asksAfterEpochs))
+    throw Error(data.name + " is a stream without a length, and has no epochs; "
+                            "give --steps, and --eval-every in steps");
   std::int64_t epochs =
       options.epochs.value_or(options.steps ? INT64_MAX : 1) - origin.epoch;
   if (epochs <= 0)
@@ -46,7 +57,6 @@ DataPosition StepPlan::positionAfter(std::int64_t done) const {
 std::int64_t StepPlan::sampleAfter(std::int64_t done,
                                    std::int64_t place) const {
   DataPosition position = positionAfter(done);
-  SampleOrder order(options.seed, position.epoch, samples,
-                    options.data.shuffle);
+  SampleOrder order(options.seed, position.epoch, samples, shuffles);
   return position.epoch * samples + order.at(position.sample + place);
 }

@@ -28,6 +28,12 @@ public:
   /// Where the step begins that follows `done` steps of the whole run.
   DataPosition positionAfter(std::int64_t done) const;
 
+  /// True if a step of this process is the last of its epoch.
+  bool endsEpoch(std::int64_t step) const {
+    return step > first &&
+           positionAfter(step).epoch != positionAfter(step - 1).epoch;
+  }
+
   /// The sample at a place of that step's batch, plus `samples` for each
   /// earlier epoch: the number by which augmentation is drawn.
   std::int64_t sampleAfter(std::int64_t done, std::int64_t place) const;
@@ -36,9 +42,13 @@ public:
   /// Steps of the whole run that are done at the start and at the end.
   const std::int64_t first;
   std::int64_t last = 0;
+  /// True for a stream, which has no epochs.
+  const bool isEndless;
 
 private:
   const Options &options;
+  /// A DataLoader has an order of its own.
+  const bool shuffles;
   const DataPosition origin;
   /// Steps that are left of the origin's epoch.
   const std::int64_t rest;

@@ -46,6 +46,7 @@ private:
   void stopAllRanks();
   /// Does the same, and ends the run if there is a fault.
   void settle();
+  void pause(const StepControl &due);
   void noteGradient(const std::optional<BadGradient> &bad);
   void noteViolation(unsigned long long note);
 
@@ -84,6 +85,11 @@ void partita::runTrainingLoop(RankContext &run, const Callbacks &callbacks) {
 void TrainingLoop::train() {
   notify(callbacks, &Callback::onTrainBegin);
   stopAllRanks();
+  if (state.owesEvaluation || state.owesEpochEnd) {
+    StepControl owed;
+    owed.evaluates = state.owesEvaluation && options.evaluates();
+    pause(owed);
+  }
   run.parts.traffic.restart();
   run.closing = {};
   double waitedBefore = run.waitedSeconds();
@@ -99,7 +105,7 @@ void TrainingLoop::train() {
     double stepSeconds = secondsSince(result.start);
     if (StepControl due = controlAfter(state.step, agreed); due.pauses) {
       settle();
-      notify(callbacks, &Callback::onPause, due);
+      pause(due);
     }
     vote.cast(request(stepSeconds));
   }
@@ -109,6 +115,13 @@ void TrainingLoop::train() {
   run.closing.seconds = secondsSince(start);
   run.closing.waitedSeconds = run.waitedSeconds() - waitedBefore;
   notify(callbacks, &Callback::onTrainEnd);
+}
+
+void TrainingLoop::pause(const StepControl &due) {
+  notify(callbacks, &Callback::onPause, due);
+  // No further step may change the state for which the caller has failed.
+  if (run.hasCallerFailed)
+    settle();
 }
 
 StepControl TrainingLoop::controlAfter(std::int64_t step,
@@ -203,8 +216,8 @@ StepResult TrainingLoop::step(bool issuesAhead) {
 
 void TrainingLoop::issueStep() {
   std::int64_t before = state.step + openSteps;
-  rank.lr =
-      static_cast<float>(options.schedule.rate(options.lr, before, plan.last));
+  rank.scheduleRow = run.scheduleAfter(before);
+  rank.lr = static_cast<float>(rank.scheduleRow["lr"]);
   rank.stepIndex = before + 1;
   rank.updateIndex = state.updates + openSteps + 1;
   rank.openUnscale =
@@ -341,7 +354,8 @@ void TrainingLoop::settle() {
       step(/*issuesAhead=*/false);
     stopAllRanks();
   };
-  std::string text = describeFault(fault, plan, options.lr);
+  std::string text = describeFault(
+      fault, plan, options.schedule.table.empty() ? options.lr : rank.lr);
   for (const std::unique_ptr<Callback> &callback : callbacks)
     text += callback->onFault(fault, replay);
   throw AgreedError(text);

@@ -189,19 +189,25 @@ gatherChunks(const Program &program, const Tensor &tensor, World &world,
 void partita::saveGradients(const Program &program, float factor,
                             const std::string &path, World &world,
                             const Rank &rank) {
+  auto isDirection = [&](const Tensor &gradient) {
+    return std::count(program.directed.begin(), program.directed.end(),
+                      gradient.name) > 0;
+  };
   // The factor would round gradients of bf16 again, so all are saved as f32.
   SafetensorsWriter writer = announceTensors(program, {}, "", HostState());
   for (const Tensor &gradient : program.gradients)
-    writer.announce("grad:" + gradient.name, DType::f32,
-                    savedDims(program, gradient));
+    writer.announce((isDirection(gradient) ? "direction:" : "grad:") +
+                        gradient.name,
+                    DType::f32, savedDims(program, gradient));
   if (world.rank == 0)
     writer.begin(path);
   for (const Tensor &gradient : program.gradients)
     gatherChunks(program, gradient, world, rank,
                  [&](std::vector<std::byte> &chunk) {
                    std::vector<float> values = floatsOf(chunk, gradient.type);
-                   for (float &value : values)
-                     value *= factor;
+                   if (!isDirection(gradient))
+                     for (float &value : values)
+                       value *= factor;
                    writer.append(values.data(), values.size() * sizeof(float));
                  });
   if (world.rank == 0)

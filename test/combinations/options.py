@@ -43,10 +43,21 @@ OPTIONS = {
         f"--optimizer rmsprop {ADAPTIVE} --alpha 0.9 --centered --momentum 0.5",
         f"--optimizer accum_adam {ADAPTIVE} --accum-window 3",
         f"--optimizer accum_adamw {ADAPTIVE} --accum-window 2",
+        f"--optimizer adagrad {ADAPTIVE} --lr-decay 0.2 --initial-accumulator-value 0.001",
+        "--optimizer adadelta --lr 0.2 --eps 0.01 --rho 0.5",
+        # These steps enlarge the rounding of a gradient less than the usual ones.
+        f"--optimizer muon {ADAPTIVE} --momentum 0.8 --no-nesterov --update-rms 0 "
+        "--ns-steps 2 --ns-a 2 --ns-b -1.5 --ns-c 0.5 --ns-eps 0.01",
+        "--optimizer adafactor --lr 0.03 --eps1 0.01 --eps2 0.1 --beta2-decay -0.6 "
+        "--clip-threshold 1.1",
     ],
     "average": ["", "--ema 0.6"],
     "clipping": ["", "--clip-norm 0.1"],
-    "groups": ["", "--group *:lr_scale=0.5 --group blocks.*:weight_decay=0.3"],
+    "groups": [
+        "",
+        "--group *:lr_scale=0.5 --group blocks.*:weight_decay=0.3",
+        "--group *:schedule=1 --group dense:optimizer=adadelta,eps=0.01,lr_scale=2",
+    ],
     "freezing": ["", "--freeze stem", "--freeze * --unfreeze out"],
     "roles": ["", "--role dense.bias=constant --find-weights by-storage"],
     "adapters": [
@@ -144,7 +155,12 @@ OPTIONS = {
         "--priorities off --overlap-halos off",
     ],
     "target": ["", "--target cuda"],
-    "samples": ["", "--data own.py:samples --workers 2", "--data files"],
+    "samples": [
+        "",
+        "--data own.py:samples --workers 2",
+        "--data files",
+        "--data own.py:loader --workers 2",
+    ],
     "engines": ["", "--autotune"],
 }
 
@@ -248,6 +264,8 @@ REFUSALS = [
     ("--offload cannot be combined", "--offload", "--servers"),
     ("averages weights and moments", "--sync gossip", "--state-type|8bit"),
     ("keep their state in fp32", "--servers", "--state-type|8bit"),
+    ("no parameter for them", "--servers", "adafactor"),
+    ("no parameter for them", "--servers", "muon", "--lora"),
     ("no parameter for them", "--servers", "ranks: $|2:model"),
     ("each of the 6 ranks", "--state-shares", *ALL_DEVICES, "search: $"),
     (

@@ -8,6 +8,8 @@
 
 import argparse
 import copy
+import re
+from pathlib import Path
 from collections import Counter
 from contextlib import ExitStack
 from fnmatch import fnmatchcase
@@ -17,6 +19,7 @@ from itertools import accumulate, product
 import numpy as np
 import torch
 import torch.nn.functional as F
+from exact_muon import ExactMuon
 from nf4 import through_nf4
 from sequential import AccumAdam, OuterSteps
 
@@ -40,6 +43,13 @@ def parse(flags):
         "--eps": 1e-8,
         "--alpha": 0.99,
         "--accum-window": 4,
+        "--rho": 0.9,
+        **dict.fromkeys(["--lr-decay", "--initial-accumulator-value"], 0.0),
+        **dict.fromkeys(["--ns-a", "--ns-b", "--ns-c", "--ns-eps"], 0.0),
+        "--ns-steps": 5,
+        **dict.fromkeys(
+            ["--eps1", "--eps2", "--beta2-decay", "--clip-threshold"], 0.0
+        ),
         "--ema": 0.0,
         "--clip-norm": float("inf"),
         "--lora-alpha": 8.0,
@@ -152,14 +162,27 @@ class ForwardPass(torch.overrides.TorchFunctionMode):
         return y
 
 
+def is_hidden(name):
+    """The tests of directions check which weights the compiler takes for such."""
+    text = Path("train.src/schedule.mlir").read_text()
+    return bool(re.search(f'partita.directed = [^]]*"{re.escape(name)}"', text))
+
+
 def make_optimizer(o, name, tensor):
     """Returns the function that updates one parameter."""
-    own = {"lr_scale": 1, "weight_decay": o.weight_decay}
-    for pattern, setting in (group.split(":") for group in o.group):
-        if matches(name, [pattern]):
-            key, value = setting.split("=")
-            own[key] = float(value)
-    lr, decay = o.lr * own["lr_scale"], own["weight_decay"]
+    o = argparse.Namespace(lr_scale=1, schedule=0, **vars(o))
+    for pattern, settings in (group.split(":") for group in o.group):
+        for key, value in (each.split("=") for each in settings.split(",")):
+            if matches(name, [pattern]):
+                setattr(o, key, value if key == "optimizer" else float(value))
+    # The table of round_trip.py halves the rate.
+    lr, decay = o.lr * o.lr_scale / (1 + o.schedule), o.weight_decay
+    if o.optimizer == "muon" and is_hidden(name):
+        steps = (o.ns_a, o.ns_b, o.ns_c), o.ns_eps, o.ns_steps
+        is_stack = name.startswith("moe.")
+        return ExactMuon(
+            [tensor], lr, decay, o.momentum, False, *steps, stacked=is_stack
+        ).step
     if o.optimizer.startswith("accum"):
         decoupled = o.optimizer.endswith("w")
         accum = AccumAdam([tensor], lr, decay, o.accum_window, decoupled)
@@ -167,6 +190,24 @@ def make_optimizer(o, name, tensor):
     adam = {"betas": (o.beta1, o.beta2), "eps": o.eps}
     kind, settings = {
         "sgd": ("SGD", {"momentum": o.momentum, "nesterov": o.nesterov}),
+        "adagrad": (
+            "Adagrad",
+            {
+                "eps": o.eps,
+                "lr_decay": o.lr_decay,
+                "initial_accumulator_value": o.initial_accumulator_value,
+            },
+        ),
+        "adadelta": ("Adadelta", {"eps": o.eps, "rho": o.rho}),
+        "adafactor": (
+            "Adafactor",
+            {
+                "beta2_decay": o.beta2_decay,
+                "eps": (o.eps1, o.eps2),
+                "d": o.clip_threshold,
+            },
+        ),
+        "muon": ("AdamW", adam),
         "adam": ("Adam", adam),
         "adamw": ("AdamW", adam),
         "rmsprop": (

@@ -114,13 +114,16 @@ def reload(model, inputs):
     return reloaded, outputs
 
 
-def write_other_forms(arrays):
-    """Writes the samples again, as a Dataset and with a file for each."""
+def write_other_forms(arrays, batch):
+    """Writes the samples again, as a Dataset, a DataLoader and a file for each."""
     Path("own.py").write_text(
         "import numpy\n"
         f"arrays = {{x: numpy.load(f'data/{{x}}.npy') for x in {list(arrays)}}}\n"
         "rows = zip(*arrays.values())\n"
         "samples = [dict(zip(arrays, row)) for row in rows]\n"
+        "def loader():\n"
+        "    from torch.utils.data import DataLoader, default_collate\n"
+        f"    return DataLoader(samples, {batch}, collate_fn=lambda x: default_collate(x))\n"
     )
     for name, array in arrays.items():
         Path("files", name).mkdir(parents=True)
@@ -148,7 +151,7 @@ def round_trip(model, flags, run_flags, toolchains):
     write_data(**{name: x[:batch] for name, x in files.items()})
     Path("data").rename("first")
     write_data(**files)
-    write_other_forms(files)
+    write_other_forms(files, batch)
 
     start = {}
     if options.lora:
@@ -164,6 +167,9 @@ def round_trip(model, flags, run_flags, toolchains):
     ]
     types = {options.precision, options.comm_precision, options.state_type}
     tolerance = EXACT if types == {"fp32"} else ROUNDED
+    if "*:schedule=1" in options.group:
+        Path("table.csv").write_text(f"step,lr.1\n1,{options.lr / 2}\n")
+        run_flags += " --schedule-table table.csv"
     losses = train_and_resume(options.target, run_flags)
     expect_near(losses, expected, tolerance / 10, f"{losses} for {expected}")
 

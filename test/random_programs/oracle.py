@@ -8,7 +8,7 @@
 
 import torch
 from blocks import STEPS
-from plans import OPTIMIZERS
+from plans import GROUP_OPTIMIZERS, OPTIMIZERS
 
 
 def train_twin(case, start, dtype, rounds=False):
@@ -51,6 +51,13 @@ def train_twin(case, start, dtype, rounds=False):
         and f"{name}=constant" not in case.values("--role")
     ]
     optimizer, losses = OPTIMIZERS[case.values("--optimizer")[0]](trained), []
+    both = {key: optimizer.defaults[key] for key in ("lr", "weight_decay")}
+    grouped = {
+        state[name]: GROUP_OPTIMIZERS[chosen]([state[name]], **both)
+        for name, chosen in (
+            x.split(":optimizer=") for x in case.values("--group")
+        )
+    }
     averages, decay = trained, float((case.values("--ema") or [0])[0])
     net.training = True
     for step in range(STEPS):
@@ -62,6 +69,9 @@ def train_twin(case, start, dtype, rounds=False):
             torch.nn.utils.clip_grad_norm_(trained, float(limit))
         for name, value in net.writes.items():
             state[name].data.copy_(values[value])
+        for tensor, own in grouped.items():
+            own.step()
+            tensor.grad = None
         optimizer.step()
         averages = [
             each.detach().lerp(average.detach(), decay if step else 0)

@@ -8,9 +8,15 @@
 
 import collections
 
+import sys
+from pathlib import Path
+
 import torch
 from dice import Dice
 from random_network import Network
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "training"))
+from exact_muon import ExactMuon
 
 OPTIMIZERS = {
     "sgd --lr 0.05": lambda p: torch.optim.SGD(p, 0.05),
@@ -26,9 +32,27 @@ OPTIMIZERS = {
     ),
 }
 
+# A group's optimizer keeps the rate and the decay of those above. The floors keep
+# the size of a small gradient in its update.
+GROUP_OPTIMIZERS = {
+    "muon,momentum=0.5,ns_steps=2,ns_eps=1,update_rms=0": lambda p, **both: (
+        ExactMuon(p, momentum=0.5, ns_steps=2, eps=1, **both)
+    ),
+    "adafactor,eps1=0.1,eps2=0.1": lambda p, **both: torch.optim.Adafactor(
+        p, eps=(0.1, 0.1), **both
+    ),
+    "adagrad,eps=0.1": lambda p, **both: torch.optim.Adagrad(
+        p, eps=0.1, **both
+    ),
+    "adadelta,eps=0.1": lambda p, **both: torch.optim.Adadelta(
+        p, eps=0.1, **both
+    ),
+}
+
 # These options say what is trained. All others must leave the result as it is.
 TRAINING = (
     "--optimizer",
+    "--group",
     "--clip-norm",
     "--ema",
     "--freeze",
@@ -159,6 +183,15 @@ class Case:
             self.trained = [
                 name for name in net.parameters if name not in frozen
             ]
+        if form != "adapters" and self.seed % 3 == 2:
+            muon, adafactor, *others = GROUP_OPTIMIZERS
+            for i, name in enumerate(self.trained):
+                is_matrix = net.kinds[name] in ("linear", "matrix", "filter")
+                choices = [muon] * 3 if is_matrix else others
+                chosen = [adafactor, *choices][
+                    (self.seed + i) % (len(choices) + 1)
+                ]
+                self.options.append(f"--group {name}:optimizer={chosen}")
         if form == "adapters":
             self.trained = []
             for name in net.parameters:

@@ -20,6 +20,7 @@ add_library(PartitaCheck STATIC
   CheckValues.cpp
   CheckWeights.cpp
   CopyValues.cpp
+  DirectionValues.cpp
   ExpertValues.cpp
   GridReader.cpp
   Json.cpp

@@ -379,6 +379,10 @@ constexpr const char *kSquaresKernel = "sum_of_squares";
 constexpr const char *kScaleMixedKernel = "scale_mixed";
 /// Rounds a bucket of parameters to their 16-bit copies.
 constexpr const char *kDowncastKernel = "downcast";
+/// These copy the part of a bucket that a rank updates to a dense tensor, and a
+/// direction over that part of a gradient.
+constexpr const char *kLoadShardKernel = "load_shard";
+constexpr const char *kStoreDirectionKernel = "store_direction";
 /// Runs whenever the host has written parameters, and makes their copies.
 constexpr const char *kRefreshPhase = "refresh";
 

@@ -69,6 +69,8 @@ public:
         visitCall(action);
       else if (action.name == kSquaresKernel)
         visitSquares(action);
+      else if (action.name == kStoreDirectionKernel)
+        visitStoreDirection();
       else if (action.kind == ActionKind::launch)
         visitLaunch(action);
       else if (action.kind == ActionKind::transfer)
@@ -187,6 +189,13 @@ private:
     sum->reduced = 0;
     sum->hasSquares = true;
     write(launch.writes[0], sum);
+  }
+
+  void visitStoreDirection() {
+    if (std::none_of(values.begin(), values.end(),
+                     [](const auto &each) { return each.second.isFinal; }))
+      refuse("a direction replaces a gradient before the norm is known",
+             "no factor from this step's norm", "that factor first");
   }
 
   static bool hasSameShard(const Action &squares, const Action &update) {

@@ -24,6 +24,7 @@ void ValueCheck::run() {
   findCopies();
   for (step = 0; step < 2 && isGood; ++step) {
     fetched.clear();
+    directions.clear();
     updatedShards.clear();
     writtenByModel.clear();
     mixing.clear();

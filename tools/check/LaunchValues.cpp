@@ -115,6 +115,10 @@ void ValueCheck::visitLaunch(const Action &launch, int ownRows) {
     return visitSquares(launch);
   if (launch.name == kDowncastKernel)
     return visitDowncast(launch);
+  if (launch.name == kLoadShardKernel)
+    return visitLoadShard(launch);
+  if (launch.name == kStoreDirectionKernel)
+    return visitStoreDirection(launch);
   if (launch.mixStage == MixStage::copied)
     return visitCopyToMix(launch);
   if (launch.mixStage == MixStage::scaled)

@@ -589,7 +589,9 @@ private:
       action.copies = members.numberOr("copies", 1, 1);
       certificate.needsNorm = true;
     }
-    if ((action.name == kScaleMixedKernel || action.name == kDowncastKernel) &&
+    if ((action.name == kScaleMixedKernel || action.name == kDowncastKernel ||
+         action.name == kLoadShardKernel ||
+         action.name == kStoreDirectionKernel) &&
         (action.reads.size() != 1 || action.writes.size() != 1))
       refuse(members.take("launch"),
              action.name + " reads one buffer and writes one");

@@ -85,6 +85,12 @@ void ValueCheck::checkUpdate(const Action &launch, const ParameterUse &use) {
                   "cut and divided over " + axesText(axes),
                   "owners that compute with the same values",
                   "shard over the axes that divide the samples", where);
+  if (auto loaded = directions.find(&use);
+      loaded != directions.end() && !loaded->second)
+    return refuse(
+        "a parameter is updated without its direction", "the gradient",
+        std::string("a launch of ") + kStoreDirectionKernel + " first",
+        "compile again", where);
   outdateCopy(use);
   checkGradient(launch, use, gradient, where);
   if (isGood)

@@ -99,6 +99,17 @@ private:
   /// Staging buffers are used by the launches and the call of one move only.
   void checkStaging(const Action &launch, int index, const Value &value);
   void write(const Action &launch, int index, Value result, bool isUpdate);
+
+  void visitLoadShard(const Action &launch);
+  void visitStoreDirection(const Action &launch);
+  /// Returns the parameter of which the launch copies this rank's part between
+  /// the two buffers. Returns null after a refusal.
+  const ParameterUse *findOwnedPart(const Action &launch, const Buffer &bucket,
+                                    const Buffer &dense);
+  /// For each gradient that this step has loaded, this says whether a direction
+  /// has replaced it.
+  std::map<const ParameterUse *, bool> directions;
+
   /// What the bucket holds keeps its names: parameters, states or copies.
   void overwriteBucket(const Action &launch, int index);
   /// Parts of a launch fill its buffer, one part per member.

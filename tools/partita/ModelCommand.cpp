@@ -58,8 +58,9 @@ std::string checkTraining(const PipelineOptions &pipeline) {
     return "--unfreeze needs --freeze or --lora; to train nothing else, add "
            "--freeze '*'";
   const nn::Optimizer &optimizer = *nn::findOptimizer(pipeline.optimizer);
+  std::vector<const nn::Optimizer *> inUse = {&optimizer};
   for (StringRef text : pipeline.groups)
-    if (std::string expected = GroupRule().parse(text, optimizer);
+    if (std::string expected = GroupRule().parse(text, inUse);
         !expected.empty())
       return ("option --group: found '" + text + "', expected " + expected)
           .str();

@@ -68,6 +68,12 @@ public:
   /// One for each place in a group. Groups that differ along other axes have
   /// the same, the least of theirs, so that replicas have equal shards.
   llvm::ArrayRef<int64_t> getWeights() const { return weights; }
+  /// Lets shards begin at multiples of so many `elements`, unless that is 0.
+  ShardOwners withMultiple(int64_t elements) const {
+    ShardOwners result = *this;
+    result.multiple = elements > 0 ? elements : multiple;
+    return result;
+  }
   int64_t placeOf(int64_t rank) const;
   std::vector<int64_t> parts(int64_t count) const {
     return divideByWeights(count, weights, multiple);

@@ -6,6 +6,7 @@ partita_add_library(PartitaLayouts
   PipelineChoice.cpp
   PlanSettings.cpp
   Replicas.cpp
+  RowShards.cpp
   ServerScheme.cpp
   ShardingRules.cpp
   Stages.cpp

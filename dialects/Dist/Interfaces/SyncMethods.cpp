@@ -314,7 +314,8 @@ SyncMethod chooseAsPoseidon(const SyncSite &site) {
 }
 
 bool needsGradientNorm(Operation *module) {
-  return module->hasAttr(kLossScaleAttr) || module->hasAttr(kClipNormAttr);
+  return module->hasAttr(kLossScaleAttr) || module->hasAttr(kClipNormAttr) ||
+         module->hasAttr(kDirectedAttr);
 }
 
 } // namespace partita::dist

@@ -174,7 +174,8 @@ SyncMethod chooseAsPoseidon(const SyncSite &site);
 mlir::Operation *gradientMatmulOf(mlir::Operation *update);
 
 /// Whether updates depend on the global gradient norm, for clipping or for loss
-/// scaling, and so wait for the last gradient.
+/// scaling, and so wait for the last gradient. Directions need to know that all
+/// gradients are finite.
 bool needsGradientNorm(mlir::Operation *module);
 
 } // namespace partita::dist

@@ -92,6 +92,8 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
     needed.operands.assign(op->getNumOperands(), reshard.getFrom());
     needed.results.assign(op->getNumResults(), reshard.getTo());
     needed.computed = needed.results;
+  } else if (auto store = dyn_cast<spmd::StoreDirectionOp>(op)) {
+    needed.operands = {store.getLayout()};
   } else if (!partitionable) {
     StringRef variable;
     if (nn::isUpdate(op))
@@ -106,6 +108,8 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
                                   "ranks, found layout "
                                << layout;
     auto stored = [&](Value value) {
+      if (isa<spmd::LoadShardOp>(op))
+        return op->getAttrOfType<LayoutAttr>("layout");
       nn::VariableOp found = variables.lookup(variable);
       return found ? layoutOf(found)
                    : LayoutAttr::getReplicated(op->getContext(),

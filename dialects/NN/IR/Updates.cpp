@@ -9,7 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Updates.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 
@@ -29,7 +29,8 @@ Operation *buildUpdate(OpBuilder &builder, Location loc, StringRef optimizer,
     stateAttributes = {"state"};
   else if (kernel == AdamOp::getOperationName())
     stateAttributes = {"first_moment", "second_moment"};
-  if (stateAttributes.empty() || hyperparameters.contains(kAverage))
+  if (stateAttributes.empty() || hyperparameters.contains(kAverage) ||
+      hyperparameters.contains(kSchedule.name))
     return builder.create<UpdateOp>(
         loc, builder.getStringAttr(StringRef(kernel).split('.').second),
         hyperparameters, variable, builder.getArrayAttr(states), grad, unscale);
@@ -66,7 +67,7 @@ SmallVector<StringRef> updatedStates(Operation *update) {
 
 SmallVector<StringRef> updateStateNames(Operation *update) {
   DictionaryAttr params = updateParameters(update);
-  const Optimizer &optimizer = *optimizerOfKernel(updateKernel(update), params);
+  const Optimizer &optimizer = optimizerOf(update);
   return UpdateFormula(optimizer, optimizer.fromAttributes(params)).stateNames;
 }
 

@@ -153,7 +153,8 @@ static llvm::StringMap<KernelDefinition> allKernels() {
           >(),
       memoryBound());
   add({"nn.assign", "nn.batch_norm", "nn.broadcast", "nn.constant",
-       "nn.dropout", "nn.group_norm", "nn.update"},
+       "nn.dropout", "nn.group_norm", "nn.update", "spmd.load_shard",
+       "spmd.step_scalar", "spmd.store_direction"},
       memoryBound());
   // The local copies of a reshard.
   add({"spmd.slice"}, memoryBound());

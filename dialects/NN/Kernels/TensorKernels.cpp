@@ -6,7 +6,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Kernels/KernelCall.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
 
 using namespace mlir;
 
@@ -317,6 +319,23 @@ static void copy(CallBuilder &c) {
   c.construct("Copy", "Copy", {Arg(Arg::Kind::bytes, "", bytes)});
 }
 
+/// The output may be a whole bucket, of which the input is this rank's part.
+static void storeDirection(CallBuilder &c) {
+  int64_t bytes = countOf(c.shape(0)) * c.elementBytes(0);
+  c.construct("Copy", "Copy", {Arg(Arg::Kind::bytes, "", bytes)});
+}
+
+/// Fills with `before` plus a group's entry of --schedule-table.
+static auto fillFromSchedule(StringRef before, StringRef column) {
+  return [=](CallBuilder &c) {
+    std::string entry =
+        llvm::formatv("float({0}rank.scheduled(\"{1}\", {2:e8}))", before,
+                      columnName(column, double(c.integer("schedule", 0))),
+                      c.real("value", 0).real);
+    fill(entry)(c);
+  };
+}
+
 /// The output is an empty buffer that stands for the result in host memory.
 static void copyToHost(CallBuilder &c) {
   int64_t bytes = countOf(c.shape(0)) * c.elementBytes(0);
@@ -353,6 +372,12 @@ static void copyBoxes(CallBuilder &c) {
 }
 
 std::vector<KernelDefinition> tensorKernels() {
+  KernelCost shardCopy = {[](const LaunchShape &) { return 0.0; },
+                          memoryFeatures,
+                          [](const LaunchShape &shape) {
+                            return 2 * std::min(shape.operand(0).bytes(),
+                                                shape.operand(kResult).bytes());
+                          }};
   using E = Elements;
   auto unary = [](E elements) {
     return KernelOperands{{elements}, {elements}};
@@ -411,6 +436,11 @@ std::vector<KernelDefinition> tensorKernels() {
       {"nn.label_weight", floats(0), memory, fill("rank.labelWeight")},
       {"nn.first_sample", floats(0), memory, fill("float(rank.firstSample)")},
       {"copy", {{E::any}, {E::any}, 1, 1, /*inPlace=*/true}, memory, copy},
+      {"load_shard", unary(E::any), shardCopy, copy},
+      {"store_direction", unary(E::any), shardCopy, storeDirection},
+      {"update_count", floats(0), memory,
+       fillFromSchedule("double(rank.updateIndex) + ", kPriorUpdates)},
+      {"momentum", floats(0), memory, fillFromSchedule("", "momentum")},
       {"copy_to_host",
        unary(E::any),
        memory,

@@ -61,6 +61,14 @@ static std::string expectation(Hyperparameter::Range range, double value) {
     return std::isfinite(value) && float(value) > 0 ? "" : "a positive number";
   case Hyperparameter::nonNegative:
     return std::isfinite(value) && value >= 0 ? "" : "a number not below 0";
+  case Hyperparameter::nonPositive:
+    return std::isfinite(value) && value <= 0 ? "" : "a number not above 0";
+  case Hyperparameter::any:
+    return std::isfinite(value) ? "" : "a number";
+  case Hyperparameter::index:
+    return value >= 0 && value <= 1e6 && value == std::floor(value)
+               ? ""
+               : "an integer from 0 to 1000000";
   case Hyperparameter::count:
     return std::isfinite(value) && value >= 1 && value == std::floor(value)
                ? ""
@@ -78,6 +86,7 @@ static std::vector<Hyperparameter> takenBy(const Optimizer &optimizer,
   std::vector<Hyperparameter> all = optimizer.hyperparameters;
   if (hasLrScale)
     all.push_back(kLrScale);
+  all.push_back(kSchedule);
   return all;
 }
 
@@ -104,7 +113,7 @@ DictionaryAttr Optimizer::toAttributes(MLIRContext *context,
   for (const Hyperparameter &each :
        takenBy(*this, values[kLrScale.name.str()] != 1)) {
     double value = values[each.name.str()];
-    if (each.name == kAverage && value == 0)
+    if ((each.name == kAverage || each.name == kSchedule.name) && value == 0)
       continue;
     if (each.range != Hyperparameter::boolean)
       attributes.set(each.name, builder.getF64FloatAttr(value));
@@ -149,6 +158,8 @@ std::string Optimizer::check(const Hyperparameters &given, bool asFlags) const {
              numberText(value) + "', expected " + expected;
     if (value != 0 && !each.needs.empty() && values[each.needs.str()] == 0)
       return spell(each.name) + " needs " + spell(each.needs) + " above 0";
+    if (value > each.most)
+      return spell(each.name) + " is at most " + numberText(each.most);
   }
   return {};
 }

@@ -14,6 +14,7 @@
 #define PARTITA_DIALECTS_NN_OPTIMIZERS_OPTIMIZER_H
 
 #include "mlir/IR/BuiltinAttributes.h"
+#include <limits>
 #include <map>
 #include <string>
 #include <vector>
@@ -25,7 +26,16 @@ class UpdateFormula;
 /// A compile-time constant of an optimizer. The learning rate is not one: the
 /// program takes it at run time.
 struct Hyperparameter {
-  enum Range { boolean, fraction, positive, nonNegative, count };
+  enum Range {
+    boolean,
+    fraction,
+    positive,
+    nonNegative,
+    nonPositive,
+    any,
+    count,
+    index
+  };
 
   /// As in PyTorch and in the IR: "weight_decay".
   llvm::StringRef name;
@@ -34,6 +44,7 @@ struct Hyperparameter {
   llvm::StringRef help;
   /// A hyperparameter that must be nonzero if this one is.
   llvm::StringRef needs = {};
+  double most = std::numeric_limits<double>::infinity();
 
   /// As a flag or pass option, without dashes in front: "weight-decay".
   std::string flag() const;
@@ -47,6 +58,15 @@ using Hyperparameters = std::map<std::string, double>;
 inline constexpr Hyperparameter kLrScale{"lr_scale", 1,
                                          Hyperparameter::nonNegative, ""};
 
+/// Numbers the columns of --schedule-table that a parameter group follows.
+/// Every optimizer takes it too, and the IR leaves it out where it is 0.
+inline constexpr Hyperparameter kSchedule{"schedule", 0, Hyperparameter::index,
+                                          ""};
+
+/// Says what an update gets in place of the gradient. A direction depends on a
+/// whole tensor, and passes/Directions builds its operations.
+enum class Direction { gradient, muon, adafactor };
+
 struct Optimizer {
   /// As in --optimizer NAME.
   llvm::StringRef name;
@@ -58,6 +78,11 @@ struct Optimizer {
   llvm::StringRef variantOf = {}, marker = {};
   /// Whether the moments of large tensors are stored in 8 bits.
   bool quantizesMoments = false;
+  Direction direction = Direction::gradient;
+  /// If this is set, --optimizer leaves all but hidden matrices to that one.
+  llvm::StringRef partner = {};
+
+  bool hasDirection() const { return direction != Direction::gradient; }
 
   /// The name of its launches and calibration points: "nn.sgd".
   std::string kernel() const;

@@ -17,15 +17,16 @@ namespace partita::nn {
 
 /// The gradient with L2 regularization.
 static Term decayedGradient(UpdateFormula &f) {
-  double decay = f["weight_decay"];
-  return decay == 0 ? f.g : f.let("decayed", f.g + decay * f.w);
+  if (f["weight_decay"] == 0)
+    return f.g;
+  return f.let("decayed", f.g + f.scheduled("weight_decay") * f.w);
 }
 
 /// Sutskever et al., ICML 2013.
 static void sgd(UpdateFormula &f) {
   Term step = decayedGradient(f);
-  if (double momentum = f["momentum"]; momentum != 0) {
-    Term m = f.state("momentum", "m");
+  if (f["momentum"] != 0) {
+    Term momentum = f.scheduled("momentum"), m = f.state("momentum", "m");
     m = f.store(m, f.let("moved", momentum * m + step));
     step = f["nesterov"] != 0 ? step + momentum * m : m;
   }
@@ -36,7 +37,8 @@ static void sgd(UpdateFormula &f) {
 static Term correctedStep(UpdateFormula &f, const Term &m, const Term &v,
                           const Term &count) {
   // Bias correction: the moments start at zero.
-  Term stepSize = f.perStep("stepSize", f.lr / (1 - pow(f["beta1"], count)));
+  Term stepSize =
+      f.perStep("stepSize", f.lr / (1 - pow(f.scheduled("beta1"), count)));
   Term correction =
       f.perStep("rootCorrection", 1 / sqrt(1 - pow(f["beta2"], count)));
   return stepSize * m / f.let("root", sqrt(v) * correction + f["eps"]);
@@ -48,15 +50,20 @@ static Term limitedMoment(UpdateFormula &f, const Term &m, const Term &v) {
   double beta1 = f["beta1"], beta2 = f["beta2"];
   if (!f.hasRoundedState || beta1 * beta1 >= beta2)
     return m;
-  double ratio =
-      (1 - beta1) / std::sqrt((1 - beta2) * (1 - beta1 * beta1 / beta2));
+  auto ratioFor = [&](auto beta) {
+    using std::sqrt;
+    return (1 - beta) / sqrt((1 - beta2) * (1 - beta * beta / beta2));
+  };
+  Term ratio = f[kSchedule.name] == 0
+                   ? ratioFor(beta1)
+                   : f.perStep("ratio", ratioFor(f.scheduled("beta1")));
   Term bound = f.let("bound", ratio * sqrt(v));
   return f.let("limited", max(0 - bound, f.let("capped", min(bound, m))));
 }
 
 /// Kingma and Ba, ICLR 2015, algorithm 1.
 static Term adamStep(UpdateFormula &f, const Term &g) {
-  double beta1 = f["beta1"], beta2 = f["beta2"];
+  Term beta1 = f.scheduled("beta1"), beta2 = f["beta2"];
   Term m = f.state("exp_avg", "m"), v = f.state("exp_avg_sq", "v");
   Term first = f.let("first", beta1 * m + (1 - beta1) * g);
   v = f.store(v, f.let("second", beta2 * v + (1 - beta2) * g * g));
@@ -68,7 +75,8 @@ static Term adamStep(UpdateFormula &f, const Term &g) {
 /// advance only at the end of a window of steps, by its mean gradient. The
 /// square of a replica's own, noisy gradient would overstate the second moment.
 static Term accumAdamStep(UpdateFormula &f, const Term &g) {
-  double beta1 = f["beta1"], beta2 = f["beta2"], window = f["accum_window"];
+  Term beta1 = f.scheduled("beta1"), beta2 = f["beta2"];
+  double window = f["accum_window"];
   Term m = f.state("exp_avg", "m"), v = f.state("exp_avg_sq", "v");
   Term a = f.state("accum_grad", "a");
   Term begun = ceil(f.t / window), ended = floor(f.t / window);
@@ -92,8 +100,9 @@ template <Step step> static void coupled(UpdateFormula &f) {
 
 /// Loshchilov and Hutter, ICLR 2019.
 template <Step step> static void decoupled(UpdateFormula &f) {
-  double decay = f["weight_decay"];
-  Term w = decay == 0 ? f.w : (1 - f.lr * decay) * f.w;
+  Term w = f["weight_decay"] == 0
+               ? f.w
+               : (1 - f.lr * f.scheduled("weight_decay")) * f.w;
   f.store(f.w, w - step(f, f.g));
 }
 
@@ -112,11 +121,53 @@ static void rmsprop(UpdateFormula &f) {
                           : v - a * a;
   }
   Term step = f.let("scaled", g / (sqrt(v) + f["eps"]));
-  if (double momentum = f["momentum"]; momentum != 0) {
-    Term m = f.state("momentum", "m");
+  if (f["momentum"] != 0) {
+    Term momentum = f.scheduled("momentum"), m = f.state("momentum", "m");
     step = f.store(m, f.let("moved", momentum * m + step));
   }
   f.store(f.w, f.w - f.lr * step);
+}
+
+/// Follows Duchi, Hazan and Singer, JMLR 2011.
+static Term adagradStep(UpdateFormula &f, const Term &g) {
+  Term sum = f.state("sum", "v", f["initial_accumulator_value"]);
+  sum = f.store(sum, f.let("squares", sum + g * g));
+  Term stepSize = f.perStep("stepSize", f.lr / (1 + (f.t - 1) * f["lr_decay"]));
+  return stepSize * g / (sqrt(sum) + f["eps"]);
+}
+
+/// Follows Zeiler, 2012.
+static Term adadeltaStep(UpdateFormula &f, const Term &g) {
+  double rho = f["rho"], eps = f["eps"];
+  Term v = f.state("square_avg", "v"), u = f.state("acc_delta", "u");
+  v = f.store(v, f.let("square", rho * v + (1 - rho) * g * g));
+  Term delta = f.let("delta", sqrt(u + eps) / sqrt(v + eps) * g);
+  f.store(u, rho * u + (1 - rho) * delta * delta);
+  return f.lr * delta;
+}
+
+static Term muonStep(UpdateFormula &f, const Term &direction) {
+  // The direction reads this column.
+  f.scheduled("momentum");
+  return f.lr * direction;
+}
+
+static Term adafactorStep(UpdateFormula &f, const Term &direction) {
+  Term limited(Term::call, "fmin", {f.lr, 1 / sqrt(f.t)});
+  return f.perStep("stepSize", limited) * direction;
+}
+
+static Optimizer withDirection(Optimizer optimizer, Direction direction,
+                               llvm::StringRef partner = {}) {
+  optimizer.direction = direction;
+  optimizer.partner = partner;
+  return optimizer;
+}
+
+static constexpr Hyperparameter withDefault(Hyperparameter shared,
+                                            double value) {
+  shared.defaultValue = value;
+  return shared;
 }
 
 llvm::ArrayRef<Optimizer> optimizers() {
@@ -137,6 +188,39 @@ llvm::ArrayRef<Optimizer> optimizers() {
                   "and the result use"};
   static const std::vector<H> adam{beta1, beta2, eps, decay, ema};
   static const std::vector<H> accum{beta1, beta2, eps, decay, window, ema};
+  static const std::vector<H> adagrad{
+      {"lr_decay", 0, H::nonNegative,
+       "divide the rate by 1 + X times the steps"},
+      {"initial_accumulator_value", 0, H::nonNegative,
+       "start of the sum of squares"},
+      withDefault(eps, 1e-10),
+      decay,
+      ema};
+  static const std::vector<H> adadelta{
+      {"rho", 0.9, H::fraction, "decay of the mean squares"},
+      withDefault(eps, 1e-6),
+      decay,
+      ema};
+  static const std::vector<H> muon{
+      withDefault(momentum, 0.95),
+      {"no_nesterov", 0, H::boolean, "plain momentum"},
+      {"update_rms", 0.2, H::nonNegative,
+       "RMS of an update over the rate; 0 for the original scale"},
+      {"ns_steps", 5, H::count, "Newton-Schulz steps", {}, /*most=*/99},
+      {"ns_a", 3.4445, H::any, "linear Newton-Schulz coefficient"},
+      {"ns_b", -4.775, H::any, "cubic Newton-Schulz coefficient"},
+      {"ns_c", 2.0315, H::any, "quintic Newton-Schulz coefficient"},
+      {"ns_eps", 1e-7, H::positive, "least norm that a matrix is divided by"},
+      decay,
+      ema};
+  static const std::vector<H> adafactor{
+      {"beta2_decay", -0.8, H::nonPositive,
+       "a new square weighs the step to this power"},
+      {"eps1", 0x1p-23, H::positive, "least root of the second moment"},
+      {"eps2", 1e-3, H::nonNegative, "least RMS that a parameter is taken for"},
+      {"clip_threshold", 1, H::positive, "largest RMS of an unscaled update"},
+      decay,
+      ema};
   static const Optimizer all[] = {
       {"sgd", {momentum, nesterov, decay, ema}, sgd},
       {"adam", adam, coupled<adamStep>},
@@ -147,6 +231,12 @@ llvm::ArrayRef<Optimizer> optimizers() {
       {"accum_adam", accum, coupled<accumAdamStep>},
       {"accum_adamw", accum, decoupled<accumAdamStep>, "accum_adam",
        "decoupled"},
+      {"adagrad", adagrad, coupled<adagradStep>},
+      {"adadelta", adadelta, coupled<adadeltaStep>},
+      withDirection({"muon", muon, decoupled<muonStep>}, Direction::muon,
+                    /*partner=*/"adamw"),
+      withDirection({"adafactor", adafactor, decoupled<adafactorStep>},
+                    Direction::adafactor),
   };
   return all;
 }

@@ -21,8 +21,9 @@ namespace partita::nn {
 /// An expression. It is evaluated as written, without reassociation.
 struct Term {
   /// An `extremum` is its first operand if the comparison `name` holds between
-  /// the two, and otherwise its second.
-  enum Kind { constant, variable, infix, call, extremum };
+  /// the two, and otherwise its second. A `column` is this step's entry of
+  /// --schedule-table for the group `value`, or else its operand.
+  enum Kind { constant, variable, infix, call, extremum, column };
 
   Term(double value) : value(value) {}
   Term(Kind kind, llvm::StringRef name, std::vector<Term> operands = {})
@@ -38,6 +39,9 @@ struct Term {
     return {infix, "+", {a, b}};
   }
   friend Term operator-(const Term &a, const Term &b) {
+    // The complement of a decay near 1 needs double precision.
+    if (a.kind == constant && b.kind == constant)
+      return a.value - b.value;
     return {infix, "-", {a, b}};
   }
   friend Term operator*(const Term &a, const Term &b) {
@@ -65,6 +69,14 @@ struct Term {
 /// decay out where it is 0.
 inline constexpr llvm::StringLiteral kAverage = "ema";
 
+/// This column has the updates that a group's state took in before the run.
+inline constexpr llvm::StringLiteral kPriorUpdates = "prior_updates";
+
+/// Returns the name of a group's column in --schedule-table: "momentum.2".
+inline std::string columnName(llvm::StringRef name, double schedule) {
+  return name.str() + "." + std::to_string(int64_t(schedule));
+}
+
 class UpdateFormula {
 public:
   UpdateFormula(const Optimizer &optimizer, const Hyperparameters &given,
@@ -73,6 +85,8 @@ public:
   /// True if the states are stored in fewer bits than f32. Each is rounded by
   /// itself, so an inequality between two of them may no longer hold.
   const bool hasRoundedState;
+  /// True if `g` is a direction, which has the gradient factor in it already.
+  const bool hasDirection;
 
   /// The parameter, its gradient and the learning rate.
   const Term w{Term::variable, "w"}, g{Term::variable, "g"},
@@ -84,9 +98,11 @@ public:
   double operator[](llvm::StringRef name) const {
     return values.at(name.str());
   }
-  /// Declares a state tensor, initially zero, and returns its old element. The
+  /// The same for one that a schedule may change from step to step.
+  Term scheduled(llvm::StringRef name);
+  /// Declares a state tensor, and returns its old element. The
   /// variable is called PARAMETER.`name`, and `symbol` in the kernel.
-  Term state(llvm::StringRef name, llvm::StringRef symbol);
+  Term state(llvm::StringRef name, llvm::StringRef symbol, double initial = 0);
   /// A function of `lr` and `t`: computed once per step, in double precision.
   Term perStep(llvm::StringRef symbol, const Term &value);
   /// Names a value, which is then computed once per element.
@@ -101,8 +117,15 @@ public:
   /// What was recorded, in order. `results` has the parameter, then the states.
   std::vector<Definition> scalars, locals, results;
   llvm::SmallVector<llvm::StringRef> stateNames;
+  llvm::SmallVector<double> initialStates;
+  /// The update follows these columns of --schedule-table.
+  std::vector<std::string> columns;
 
 private:
+  Term column(llvm::StringRef name, const Term &otherwise);
+  /// Replaces the columns that `term` reads by scalars of the step.
+  void hoistColumns(Term &term);
+
   Hyperparameters values;
 };
 

@@ -12,6 +12,7 @@ mlir_tablegen(SPMDOps.cpp.inc -gen-op-defs)
 add_public_tablegen_target(PartitaSPMDIncGen)
 
 partita_add_library(PartitaSPMD
+  DirectionOps.cpp
   LayerNames.cpp
   Offload.cpp
   SPMDDialect.cpp

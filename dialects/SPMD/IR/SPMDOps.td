@@ -110,7 +110,7 @@ def SPMD_Collective : SPMD_Enum<"Collective", "the kind of a collective",
 def SPMD_Section : SPMD_Enum<"Section", "a section of a training step",
     ["forward", "loss", "backward", "update"]>;
 def SPMD_Phase : SPMD_Enum<"Phase", "what a function of a class does",
-    ["step", "eval", "predict", "accumulate", "refresh"]>;
+    ["step", "eval", "predict", "accumulate", "refresh", "directions"]>;
 def SPMD_FragmentKind : SPMD_Enum<"FragmentKind", "what a fragment does",
     ["prologue", "forward", "backward", "update", "weights"]>;
 def SPMD_Direction : SPMD_Enum<"Direction", "which end of a message a rank is",
@@ -169,14 +169,16 @@ def SPMD_ShardAttr : AttrDef<SPMD_Dialect, "Shard"> {
         #spmd.shard<axes = ["data"], elements = 850, at = 16>
 
     With `block`, each element is the scale of so many elements of another
-    bucket, and has the same owner as these.
+    bucket, and has the same owner as these. With `multiple`, shards begin at
+    multiples of so many elements, in place of the module's `shard_multiple`.
 
     Constraints: (C1) axes are strings; (C2) `at` lies in [0, elements];
-    (C3) `block` lies in [1, 4096].
+    (C3) `block` lies in [1, 4096]; (C4) `multiple` is not negative.
   }];
   let parameters = (ins "::mlir::ArrayAttr":$axes, "int64_t":$elements,
     DefaultValuedParameter<"int64_t", "0">:$at,
-    DefaultValuedParameter<"int64_t", "1">:$block);
+    DefaultValuedParameter<"int64_t", "1">:$block,
+    DefaultValuedParameter<"int64_t", "0">:$multiple);
   let assemblyFormat = "`<` struct(params) `>`";
   let genVerifyDecl = 1;
 }
@@ -572,6 +574,7 @@ def SPMD_ExchangeOp : SPMD_MoveOp<"exchange"> {
   }];
 }
 
+include "dialects/SPMD/IR/SPMDDirectionOps.td"
 include "dialects/SPMD/IR/SPMDScheduledOps.td"
 
 #endif // PARTITA_DIALECTS_SPMD_IR_SPMDOPS_TD

@@ -98,7 +98,9 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
     With `parts` and `axes` a rank works on its own part only of each operand,
     all of which are flat or scalars: the update of what it owns. The comm
     stream runs such updates between the calls that bring gradients and take
-    parameters. An operand with `shard` is that part alone.
+    parameters. An operand with `shard` is that part alone. `multiple` is as in
+    `#spmd.shard`. The kernels "load_shard" and "store_direction" copy between that
+    part of a bucket and a dense tensor.
 
     An update may have a last output of 16 bits, to which it rounds the new
     parameters. The kernel "downcast" does only that rounding.
@@ -122,13 +124,21 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
     DefaultValuedOptionalAttr<SPMD_SectionAttr, "Section::forward">:$section,
     OptionalAttr<SPMD_ReshardAttr>:$reshard, OptionalAttr<StrArrayAttr>:$axes,
     OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
-    SPMD_Count:$group, UnitAttr:$finite,
+    SPMD_Count:$group, SPMD_Count:$multiple, UnitAttr:$finite,
     OptionalAttr<DenseI64ArrayAttr>:$staged);
   let builders = [OpBuilder<(ins "::llvm::StringRef":$kernel, "Stream":$stream,
     "::mlir::ValueRange":$inputs, "::mlir::ValueRange":$outputs)>];
   let extraClassDeclaration = [{
     static constexpr ::llvm::StringLiteral kPack = "spmd.pack",
-        kUnpack = "spmd.unpack", kSlice = "spmd.slice";
+        kUnpack = "spmd.unpack", kSlice = "spmd.slice",
+        kLoadShard = "load_shard", kStoreDirection = "store_direction";
+    /// Returns the dense tensor of one of these last two kernels, or null.
+    ::mlir::Value getDenseShard() {
+      if (getNumOperands() != 2 ||
+          (getKernel() != kLoadShard && getKernel() != kStoreDirection))
+        return {};
+      return getOperand(getKernel() == kLoadShard);
+    }
     bool isPack() { return getKernel() == kPack; }
     bool isUnpack() { return getKernel() == kUnpack; }
     /// True for an unpack that gives one box of its reshard's result.
@@ -209,7 +219,7 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
     StrAttr:$label, OptionalAttr<SPMD_ReshardAttr>:$reshard,
     OptionalAttr<SPMD_AlgorithmAttr>:$algorithm,
     OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
-    SPMD_Count:$group, SPMD_Count:$mix_phase,
+    SPMD_Count:$group, SPMD_Count:$multiple, SPMD_Count:$mix_phase,
     DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$purpose,
     OptionalAttr<DenseI64ArrayAttr>:$staged);
   let builders = [OpBuilder<(ins "Collective":$kind, "Reduction":$reduction,

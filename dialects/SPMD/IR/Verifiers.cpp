@@ -125,7 +125,7 @@ LogicalResult ReshardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
 
 LogicalResult ShardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
                                 ArrayAttr axes, int64_t elements, int64_t at,
-                                int64_t block) {
+                                int64_t block, int64_t multiple) {
   // C1
   if (!llvm::all_of(axes, llvm::IsaPred<StringAttr>))
     return emitError() << "axes are strings, found " << axes;
@@ -136,6 +136,9 @@ LogicalResult ShardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
   // C3
   if (block < 1 || block > 4096)
     return emitError() << "a block has 1 to 4096 elements, found " << block;
+  // C4
+  if (multiple < 0)
+    return emitError() << "a multiple is not negative, found " << multiple;
   return success();
 }
 
@@ -402,9 +405,10 @@ LogicalResult LaunchOp::verify() {
   if (failed(verifyAxes(*this, axes)))
     return failure();
   // Scalars are the same for all elements, and nobody's part.
-  SmallVector<Value> buffers =
-      llvm::to_vector(llvm::make_filter_range(getOperands(), [](Value operand) {
-        return cast<MemRefType>(operand.getType()).getRank() > 0;
+  SmallVector<Value> buffers = llvm::to_vector(
+      llvm::make_filter_range(getOperands(), [&](Value operand) {
+        return cast<MemRefType>(operand.getType()).getRank() > 0 &&
+               operand != getDenseShard();
       }));
   return verifyParts(*this, buffers);
 }

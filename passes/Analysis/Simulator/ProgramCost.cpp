@@ -608,7 +608,7 @@ private:
   /// The largest share of a launch on parts that a rank of the class has.
   double shareOf(spmd::LaunchOp op) const {
     ArrayRef<int64_t> parts = op.getParts().value_or(ArrayRef<int64_t>());
-    if (sumOf(parts) == 0)
+    if (sumOf(parts) == 0 || op.getDenseShard())
       return 1;
     int64_t most = *llvm::max_element(parts);
     if (program.module->hasAttr(dist::kStateSharesAttr) && !op.getServers() &&

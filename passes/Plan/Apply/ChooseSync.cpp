@@ -16,6 +16,7 @@
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/NamePatterns.h"
+#include "dialects/NN/IR/Updates.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/LayerSplits.h"
 #include "llvm/ADT/MapVector.h"
@@ -251,6 +252,13 @@ private:
       if (choice.poseidon || choice.method == SyncMethod::parameter_server)
         choice = SyncChoice();
     }
+    // Servers compute no directions. A vector would gain nothing from shards,
+    // for which it needs a bucket and collectives of its own.
+    if (nn::followsDirection(parameter.update) &&
+        (choice.poseidon || choice.method == SyncMethod::parameter_server ||
+         (zeroStageOf(choice.method) > 0 &&
+          parameter.variable.getTensorType().getRank() < 2)))
+      choice = SyncChoice();
     auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
     if (sync && sync.getAxes().empty() &&
         definitionOf(choice.method).shardsReplicas())

@@ -15,6 +15,7 @@
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/NN/IR/Updates.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/Apply/DomainLoops.h"
 #include "passes/Plan/Apply/TensorParallel.h"
@@ -390,6 +391,9 @@ private:
         made.stateFactor +=
             (widthOf(state) == 1 ? kQuantizedStateBytes : widthOf(state)) /
             widthOf(made.name);
+      // Muon's momentum becomes a variable only after planning.
+      if (nn::optimizerOf(update).direction == nn::Direction::muon)
+        made.stateFactor += sizeof(float) / widthOf(made.name);
       made.hasCopy = copied.contains(made.name);
       auto variable = variables.find(made.name);
       if (variable == variables.end())

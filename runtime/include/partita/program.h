@@ -129,6 +129,8 @@ struct ShardedBucket {
   std::vector<std::int64_t> weights = {};
   /// Shards begin at multiples of so many elements.
   std::int64_t multiple = Shares::kLine;
+  /// This has that number per rank class, where it differs between them.
+  std::vector<std::int64_t> multiples = {};
 };
 
 /// A model input or label. The first dimension counts samples.
@@ -425,6 +427,11 @@ struct Program {
   std::vector<Tensor> evalSums;
   /// Each text completes the sentence "the model assumes ..." in an error.
   std::vector<std::string> assumptions;
+  /// The updates read these columns of --schedule-table, such as "lr.1".
+  std::vector<std::string> scheduleColumns;
+  /// A step replaces the gradients of these parameters by the directions of
+  /// their updates, as those of Muon.
+  std::vector<std::string> directed;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {
@@ -486,6 +493,14 @@ public:
   /// The large results of `predict()`, by Tensor::hostBuffer. The runtime takes
   /// them out after each batch, so they hold no memory during training.
   std::map<int, std::vector<std::byte>> hostBuffers;
+  /// This step's row of --schedule-table has these values.
+  std::map<std::string, double> scheduleRow;
+
+  /// Returns this step's value of a column, if the table has that column.
+  double scheduled(const char *column, double otherwise) const {
+    auto found = scheduleRow.find(column);
+    return found == scheduleRow.end() ? otherwise : found->second;
+  }
 
   /// Selects a micro-batch of this step and copies its samples into the input
   /// buffers, in the order of the compute stream. A `step()` with several

@@ -223,7 +223,8 @@ void Connection::startHeartbeat() {
   connected = std::chrono::steady_clock::now();
   std::string ended = "$(" + forEachRank("|| echo ended") + ")";
   heartbeat.emplace(shell("while echo " + kReply + " " + kRemoteCheckpoints +
-                          "/step-* , " + ended + "; do sleep 0.5; done"),
+                          "/step-* " + kRemoteCallbacks + "/request-* , " +
+                          ended + "; do sleep 0.5; done"),
                     ProcessOptions{/*captures=*/true});
 }
 

@@ -56,7 +56,8 @@ public:
   bool isAlive();
   /// Waits for a new heartbeat, or until the host is lost.
   bool answers();
-  /// The names of the checkpoints on the host, as of the last heartbeat.
+  /// The names of the checkpoints and requests on the host, as of the last
+  /// heartbeat.
   const std::string &checkpoints() const { return listing; }
 
   /// Ranks append their process ids to the file "pids" in the working
@@ -95,6 +96,8 @@ constexpr char kRunner[] = "run";
 
 /// Where rank 0 writes checkpoints, in the working directory of its host.
 constexpr char kRemoteCheckpoints[] = "outputs/checkpoint";
+/// Rank 0 asks the caller of the run here; see runtime/train/CallerLink.h.
+constexpr char kRemoteCallbacks[] = "outputs/callback-dir";
 /// Where the replicas of DiLoCo keep their state, in each working directory.
 constexpr char kRemoteSites[] = "sites";
 

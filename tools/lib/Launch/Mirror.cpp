@@ -8,6 +8,7 @@
 #include "tools/lib/Launch/Mirror.h"
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
+#include "llvm/ADT/StringExtras.h"
 #include <filesystem>
 
 namespace partita::launch {
@@ -16,6 +17,7 @@ namespace fs = std::filesystem;
 
 Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
     : host(host), checkpoints(flags.find("--checkpoint").value_or("")),
+      callbacks(flags.find("--callback-dir").value_or("")),
       mark(run.mirrorMark()) {
   for (const Flag &flag : flags) {
     if (!flag.isOutput() || isDevice(flag.value))
@@ -51,12 +53,29 @@ void Mirror::begin(Flags &flags) {
   fetched = std::chrono::steady_clock::now();
 }
 
+void Mirror::sendReplies() {
+  std::error_code ignored;
+  for (const fs::path &file : fs::directory_iterator(callbacks, ignored))
+    if (file.filename().string().rfind("reply-", 0) == 0) {
+      host.push({file}, kRemoteCallbacks);
+      fs::remove(file);
+    }
+}
+
 void Mirror::update() {
+  sendReplies();
   if (host.checkpoints() == fetchedListing && secondsSince(fetched) < 60)
     return;
   fetchedListing = host.checkpoints();
   fetched = std::chrono::steady_clock::now();
   fetch();
+  // A request that was listed before this fetch has all its files here now.
+  llvm::StringRef id = llvm::StringRef(fetchedListing)
+                           .split("/request-")
+                           .second.take_while(llvm::isDigit);
+  if (!id.empty() && !callbacks.empty())
+    host.pull(kRemoteCallbacks, callbacks,
+              {"--include=request-" + id.str(), "--exclude=*"});
 }
 
 void Mirror::finish() {
@@ -66,6 +85,15 @@ void Mirror::finish() {
 
 bool Mirror::isUnfinished() const {
   return fileExists(mark) && MappedFile(mark).text() == identity();
+}
+
+static Words filtersOf(const std::string &remote) {
+  Words filters = {"--exclude=*.new-[0-9]*"};
+  // Two epochs may end within a second, and their files have equal sizes.
+  if (remote == kRemoteCallbacks)
+    llvm::append_values(filters, "--exclude=request-*", "--exclude=reply-*",
+                        "--checksum");
+  return filters;
 }
 
 void Mirror::fetch() {
@@ -85,7 +113,7 @@ void Mirror::fetch() {
   // In this order, the metrics here always reach the newest checkpoint.
   for (const Output &output : outputs)
     if (output.remote != kRemoteCheckpoints)
-      host.pull(output.remote, output.local, {"--exclude=*.new-[0-9]*"});
+      host.pull(output.remote, output.local, filtersOf(output.remote));
   publishCheckpoints(incoming);
   fs::remove_all(incoming);
 }

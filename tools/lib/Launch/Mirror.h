@@ -28,7 +28,7 @@ public:
   /// the best parameters. Points the outputs of `flags` to the host's working
   /// directory.
   void begin(Flags &flags);
-  /// Fetches if there is a new checkpoint, and once a minute.
+  /// Fetches if there is a new checkpoint or request, and once a minute.
   void update();
   /// Fetches for the last time.
   void finish();
@@ -43,6 +43,8 @@ private:
   };
 
   void fetch();
+  /// Sends rank 0 what the run's caller has answered.
+  void sendReplies();
   void publishCheckpoints(const std::string &incoming) const;
   std::string identity() const { return host.name + '\n' + checkpoints; }
 
@@ -50,7 +52,7 @@ private:
   /// Locks the checkpoint directory here, as rank 0 would.
   std::optional<CheckpointStore> store;
   std::vector<Output> outputs;
-  std::string checkpoints, mark, fetchedListing;
+  std::string checkpoints, callbacks, mark, fetchedListing;
   std::chrono::steady_clock::time_point fetched;
 };
 

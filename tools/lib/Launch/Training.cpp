@@ -423,6 +423,8 @@ std::string Training::complete(const std::string &modelName) {
         {"--keep-best", inRun(run_files::kBest), Path::outputDirectory});
     defaults.push_back({"--eval-every", "epoch"});
   }
+  if (programFlags.find("--lr-schedule") == "plateau")
+    defaults.push_back({"--eval-every", "epoch"});
   for (const Flag &flag : defaults)
     if (!programFlags.find(flag.name))
       programFlags.push_back(flag);

@@ -60,8 +60,7 @@ def check_map_style(dataset: object) -> None:
     ):
         raise DatasetError(
             f"is a {type(dataset).__name__}, expected a map-style data set, with "
-            "__len__ and __getitem__"
-            + ("; give its .dataset" if hasattr(dataset, "dataset") else "")
+            "__len__ and __getitem__, or a DataLoader"
         )
     if len(dataset) == 0:  # type: ignore[arg-type]
         raise DatasetError(f"has no samples; it runs in '{os.getcwd()}'")
@@ -87,7 +86,6 @@ def load(file: str, name: str, copies: Path | None, seed: int) -> Any:
     ):
         seed_globals(seed)
         dataset = dataset()
-    check_map_style(dataset)
     return dataset
 
 
@@ -101,6 +99,26 @@ class Samples:
         # The probe finds these two in the first sample.
         self.patches = 0
         self.keys: dict[str, Any] = {}
+        # Such samples can only be made one after the other.
+        self.is_sequential = False
+
+    def measure(self) -> dict[str, Any]:
+        """Returns the attributes that only reading samples can tell."""
+        return {}
+
+    def adopt(self, attributes: dict[str, Any]) -> None:
+        vars(self).update(attributes)
+
+    def describe(self) -> dict[str, Any]:
+        """Returns what else the program has to know."""
+        return {}
+
+    def notes(self) -> list[str]:
+        return []
+
+    def worker_of(self, number: int) -> int | None:
+        """Samples with the same result are made by one worker, and None by any."""
+        return None
 
     def __len__(self) -> int:
         return self.length * max(self.patches, 1)

@@ -8,6 +8,7 @@ import collections
 import contextlib
 import dataclasses
 import functools
+import itertools
 import mmap
 import os
 import selectors
@@ -79,9 +80,17 @@ class Pool:
             worker.child.end()
 
     def order(self, orders: list[Order]) -> None:
-        size = min(len(orders) // len(self.workers) or 1, _MOST_PER_TASK)
-        self.waiting += (
-            orders[i : i + size] for i in range(0, len(orders), size)
+        for chosen, run in itertools.groupby(orders, self._chosen_worker):
+            own, sharers = list(run), 1 if chosen else len(self.workers)
+            size = min(len(own) // sharers or 1, _MOST_PER_TASK)
+            self.waiting += (
+                own[i : i + size] for i in range(0, len(own), size)
+            )
+
+    def _chosen_worker(self, order: Order) -> _Worker | None:
+        index = self.datasets[order.dataset].worker_of(order.number)
+        return (
+            None if index is None else self.workers[index % len(self.workers)]
         )
 
     def drop(self, order: Order) -> None:
@@ -91,12 +100,17 @@ class Pool:
             self.free.append(order.slot)
 
     def dispatch(self) -> None:
+        postponed = []
         while self.waiting:
             worker = min(self.workers, key=lambda each: len(each.tasks))
             if len(worker.tasks) == _TASKS_PER_WORKER:
-                return
+                break
             task = [x for x in self.waiting.popleft() if not x.is_dropped]
             if not task:
+                continue
+            worker = self._chosen_worker(task[0]) or worker
+            if len(worker.tasks) == _TASKS_PER_WORKER:
+                postponed.append(task)
                 continue
             self._give_slots(task)
             worker.tasks.append(task)
@@ -108,6 +122,7 @@ class Pool:
                 worker.child.pipe.send(
                     [(x.dataset, x.number, x.slot) for x in task]
                 )
+        self.waiting.extendleft(reversed(postponed))
 
     def _give_slots(self, task: list[Order]) -> None:
         if (missing := len(task) - len(self.free)) > 0:

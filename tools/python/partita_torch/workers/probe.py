@@ -41,7 +41,7 @@ def _moments_of_inputs(
 
 
 def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:
-    notes = []
+    notes = samples.notes()
     if samples.patches > 1:
         notes.append(
             f"gives lists of {samples.patches} patches, each of which is a sample"
@@ -74,11 +74,13 @@ def _digests(
 ) -> dict[int, str]:
     digests: dict[int, str] = {}
     start = time.monotonic()
+    # A stream's later epochs are far off, so its first samples stand for them.
+    stride = 1 if samples.is_sequential else len(samples)
     for epoch in epochs:
         if len(digests) >= least and time.monotonic() - start > _SECONDS:
             break
         try:
-            sample = fields.fields_of(samples.get(epoch * len(samples)))
+            sample = fields.fields_of(samples.get(epoch * stride))
         except Exception:
             # The step that needs this sample reports it, after a checkpoint.
             break
@@ -92,6 +94,8 @@ def _digests(
 
 def _inspect(samples: Samples) -> dict[str, Any]:
     try:
+        measured = samples.measure()
+        samples.adopt(measured)
         sample = samples.get(0)
         samples.patches = fields.count_patches(sample)
         if samples.patches:
@@ -105,8 +109,8 @@ def _inspect(samples: Samples) -> dict[str, Any]:
     except BaseException as error:
         return {"error": explain(error)}
     return {
-        "patches": samples.patches,
-        "keys": samples.keys,
+        "attributes": measured
+        | {"patches": samples.patches, "keys": samples.keys},
         "holds": fields.describe(arrays) or "no numbers",
         "notes": _notes(samples, arrays),
         "moments": {0: _moments_of_inputs(samples, arrays)},
@@ -123,11 +127,12 @@ def probe(samples: Samples) -> dict[str, Any]:
     found: dict[str, Any] = in_child(lambda: _inspect(samples))
     if "error" in found:
         raise DatasetError(f"fails at its start: sample 0 {found['error']}")
-    samples.patches, samples.keys = found.pop("patches"), found.pop("keys")
+    samples.adopt(found.pop("attributes"))
     first = found.pop("digests")
     # Another process makes them again in another order.
     again = in_child(lambda: _digests(samples, reversed(first), least=1))
     repeats = again.items() <= first.items()
+    found |= samples.describe()
     return found | {
         "samples": len(samples),
         "inputs": list(samples.keys),
@@ -138,8 +143,13 @@ def probe(samples: Samples) -> dict[str, Any]:
 
 def spread_moments(samples: Samples) -> dict[int, list[list[float]]]:
     """Returns the moments of the last sample, the middle one, and so on."""
+    reach = (
+        min(len(samples), 2**_SPREAD_DEPTH)
+        if samples.is_sequential
+        else len(samples)
+    )
     indices = dict.fromkeys(
-        (len(samples) - 1) * part // 2**depth
+        (reach - 1) * part // 2**depth
         for depth in range(_SPREAD_DEPTH + 1)
         for part in range(1, 2**depth + 1, 2)
     )

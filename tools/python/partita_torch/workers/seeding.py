@@ -148,6 +148,17 @@ def _own_seeders(dataset: object) -> list[Seeder]:
     return seeders
 
 
+class Reseeder:
+    """Seeds the global generators, and those that `owner` refers to."""
+
+    def __init__(self, owner: object) -> None:
+        self._own = _own_seeders(owner)
+
+    def __call__(self, seed: int, epoch: int, index: int) -> None:
+        seeders = itertools.chain(self._own, _global_seeders())
+        _seed(seeders, _number(seed, epoch, index))
+
+
 class SeededDataset:
     """A data set with the random draws that it has in a run of Partita.
 
@@ -159,7 +170,7 @@ class SeededDataset:
         self.dataset = dataset
         self.seed = seed
         self.epoch = 0
-        self._seeders = _own_seeders(dataset)
+        self._reseed = Reseeder(dataset)
 
     def set_epoch(self, epoch: int) -> None:
         """Selects the draws of an epoch, which counts from 0."""
@@ -169,6 +180,5 @@ class SeededDataset:
         return len(self.dataset)
 
     def __getitem__(self, index: int) -> Any:
-        seeders = itertools.chain(self._seeders, _global_seeders())
-        _seed(seeders, _number(self.seed, self.epoch, index))
+        self._reseed(self.seed, self.epoch, index)
         return self.dataset[index]

@@ -6,12 +6,15 @@ from __future__ import annotations
 
 import os
 import socket
+import types
 import uuid
 from pathlib import Path
 from typing import Any
 
 from .fields import Input
-from .loading import Samples, explain, load
+from .loader_rows import LoaderRows
+from .loaders import is_loader
+from .loading import Samples, check_map_style, explain, load
 from .probe import probe, spread_moments
 from .server import Server
 
@@ -30,16 +33,24 @@ def _enter_launch_directory() -> Path | None:
     return copies
 
 
+def _samples_of(
+    data: Any, seed: int, inputs: list[Input], evaluates: bool
+) -> Samples:
+    if is_loader(data) or isinstance(data, types.SimpleNamespace):
+        return LoaderRows(data, seed, inputs, evaluates)
+    check_map_style(data)
+    return Samples(data, seed, inputs)
+
+
 def open_server(request: dict[str, Any]) -> Server:
     copies, seed = _enter_launch_directory(), request["seed"]
     inputs = [Input(**each) for each in request["inputs"]]
     datasets, descriptions = [], []
     host = uuid.uuid4().hex
-    for file, name in request["datasets"]:
+    for file, name, evaluates in request["datasets"]:
         try:
-            datasets.append(
-                Samples(load(file, name, copies, seed), seed, inputs)
-            )
+            data = load(file, name, copies, seed)
+            datasets.append(_samples_of(data, seed, inputs, evaluates))
             found = probe(datasets[-1])
             if request["has_other_hosts"]:
                 found["moments"] |= spread_moments(datasets[-1])
@@ -55,10 +66,12 @@ def open_server(request: dict[str, Any]) -> Server:
 def try_host(request: dict[str, Any]) -> str:
     """Returns why this host cannot make the first sample, or ""."""
     copies, seed = _enter_launch_directory(), request["seed"]
-    for file, name in request["datasets"]:
+    for file, name, _ in request["datasets"]:
         try:
-            dataset = load(file, name, copies, seed)
-            Samples(dataset, seed, []).get(0)
+            data = load(file, name, copies, seed)
+            samples = _samples_of(data, seed, [], evaluates=False)
+            samples.adopt(samples.measure())
+            samples.get(0)
         except BaseException as error:
             return f"'{file}:{name}' {explain(error)}"
     return ""

@@ -1,0 +1,6 @@
+partita_add_passes(Directions
+  Adafactor.cpp
+  BuildDirections.cpp
+  DirectionBuilder.cpp
+  Muon.cpp
+  LINK PartitaSchedule)

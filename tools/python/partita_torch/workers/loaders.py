@@ -1,0 +1,213 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Makes any batch of a DataLoader from the seed, its epoch and its step."""
+
+from __future__ import annotations
+
+import collections
+import copy
+import functools
+import itertools
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+from .fields import DatasetError
+from .seeding import Reseeder
+
+
+def is_loader(thing: object) -> bool:
+    torch = sys.modules.get("torch")
+    return bool(torch and isinstance(thing, torch.utils.data.DataLoader))
+
+
+def _check(loader: Any, base: type[Any]) -> None:
+    if type(loader).__iter__ is not base.__iter__:
+        raise DatasetError(
+            f"is a {type(loader).__name__}, which has an __iter__ of its own; "
+            "give a plain DataLoader, or yield its batches from an "
+            "IterableDataset in DataLoader(..., batch_size=None)"
+        )
+    if any(getattr(x, "num_replicas", 1) > 1 for x in _samplers_of(loader)):
+        raise DatasetError(
+            "has a sampler for one of several replicas, but its batch is that "
+            "of all ranks; use shuffle=True, or num_replicas=1"
+        )
+
+
+def _samplers_of(loader: Any) -> list[Any]:
+    inner = getattr(loader.batch_sampler, "sampler", None)
+    return [loader.sampler, loader.batch_sampler, inner]
+
+
+def _tell_epoch(things: Iterable[Any], epoch: int) -> None:
+    for each in things:
+        if hasattr(each, "set_epoch"):
+            each.set_epoch(epoch)
+
+
+def _marking_last(items: Iterable[Any]) -> Iterator[tuple[Any, bool]]:
+    held: list[Any] = []
+    for item in items:
+        if held:
+            yield held.pop(), False
+        held.append(item)
+    if held:
+        yield held.pop(), True
+
+
+class _Cursor:
+    """Gives access by number to the items of an iterator that can begin again."""
+
+    def __init__(
+        self,
+        begin: Callable[[], Iterator[Any]],
+        reseed: Callable[[int], None],
+        kept: int,
+    ) -> None:
+        self._begin, self._reseed = begin, reseed
+        self._items, self._count = begin(), 0
+        self._recent: collections.deque[Any] = collections.deque(maxlen=kept)
+        self._failure: Exception | None = None
+
+    def __getitem__(self, number: int) -> Any:
+        if number < self._count - len(self._recent):
+            self._items, self._count, self._failure = self._begin(), 0, None
+            self._recent.clear()
+        while self._count <= number:
+            # A generator raises its exception only once.
+            if self._failure:
+                raise self._failure
+            self._reseed(self._count)
+            try:
+                self._recent.append(next(self._items))
+                self._count += 1
+            except Exception as error:
+                self._failure = error
+        return self._recent[number - self._count]
+
+
+class SeededLoader:
+    """A DataLoader with the order and the draws that it has in a run of Partita.
+
+    Iterate over this to compare a run with a loop in PyTorch; each iteration is
+    the next epoch. Reading a batch reseeds the global generators.
+    """
+
+    def __init__(self, loader: Any, seed: int = 0) -> None:
+        data = sys.modules["torch"].utils.data
+        _check(loader, data.DataLoader)
+        self.loader, self.seed = loader, seed
+        self.is_stream = isinstance(loader.dataset, data.IterableDataset)
+        # This is False if the data set gives whole batches.
+        self.collates = loader.batch_sampler is not None
+        self._sampler = (
+            loader.batch_sampler if self.collates else loader.sampler
+        )
+        try:
+            self.length = len(loader)
+        except (TypeError, NotImplementedError):
+            self.length = 0
+        # Such batches are numbered through all passes over the data.
+        self.is_sequential = self.is_stream or not self.length
+        self.has_separate_rows = (
+            self.collates
+            and loader.collate_fn is data.default_collate
+            and not self.is_sequential
+        )
+        # The generators of a stream may decide what was held out of it.
+        owned = [] if self.is_stream else [loader.dataset, self._sampler]
+        self._reseed = Reseeder([loader.collate_fn, owned])
+        self._cursor_of = functools.lru_cache(maxsize=2)(self._new_cursor)
+        self._epoch = self._next = 0
+        # So many of the last batches can be drawn again without a new beginning.
+        self.kept = 1 if self.is_stream else 256
+
+    def __len__(self) -> int:
+        return len(self.loader)
+
+    def __iter__(self) -> Iterator[Any]:
+        epoch, is_last = self._epoch, False
+        if not self.is_sequential:
+            self._epoch, self._next = epoch + 1, 0
+        while not is_last:
+            step, self._next = self._next, self._next + 1
+            is_last = self.draw(epoch, step)[1]
+            yield self.batch(epoch, step)
+
+    def draw(self, epoch: int, step: int) -> tuple[Any, bool]:
+        """Returns a batch's indices, or a stream's samples, and if a pass ends."""
+        return self._cursor_of(epoch)[step]  # type: ignore[no-any-return]
+
+    def sample(self, epoch: int, step: int, row: int) -> Any:
+        """Makes one sample of a loader that `has_separate_rows`."""
+        index = self.draw(epoch, step)[0][row]
+        _tell_epoch([self.loader.dataset], epoch)
+        self._reseed(self.seed, epoch, step << 24 | row)
+        return self.loader.dataset[index]
+
+    def samples(self, epoch: int, step: int) -> Any:
+        """Returns what the collate function gets."""
+        drawn, _ = self.draw(epoch, step)
+        if self.has_separate_rows:
+            return [self.sample(epoch, step, i) for i in range(len(drawn))]
+        self._reseed(self.seed, epoch, step)
+        if self.is_stream:
+            return unshared(drawn)
+        _tell_epoch([self.loader.dataset], epoch)
+        return self.fetch(drawn)
+
+    def fetch(self, indices: Any) -> Any:
+        dataset = self.loader.dataset
+        if not self.collates:
+            return dataset[indices]
+        if getattr(dataset, "__getitems__", None):
+            return dataset.__getitems__(indices)
+        return [dataset[index] for index in indices]
+
+    def batch(self, epoch: int, step: int) -> Any:
+        return self.loader.collate_fn(self.samples(epoch, step))
+
+    def _new_cursor(self, epoch: int) -> _Cursor:
+        return _Cursor(
+            functools.partial(self._passes, epoch),
+            lambda step: self._reseed(self.seed, epoch, -2 - step),
+            self.kept,
+        )
+
+    def _passes(self, first: int) -> Iterator[tuple[Any, bool]]:
+        # A copy can begin again, even if it keeps its place in an attribute.
+        stream = copy.deepcopy(self.loader.dataset) if self.is_stream else None
+        for epoch in itertools.count(first):
+            _tell_epoch([stream, *_samplers_of(self.loader)], epoch)
+            count = 0
+            for item in _marking_last(self._one_pass(stream)):
+                count += 1
+                yield item
+            if not count:
+                raise DatasetError(
+                    f"gives no batch in pass {epoch + 1} over its data"
+                )
+            if not self.is_sequential:
+                raise DatasetError(
+                    f"does not exist: the sampler has ended after {count} of "
+                    f"its {self.length} batches"
+                )
+
+    def _one_pass(self, stream: Any) -> Iterator[Any]:
+        if not self.collates:
+            yield from self._sampler if stream is None else stream
+        elif stream is None:
+            yield from map(list, self._sampler)
+        else:
+            samples, size = iter(stream), self.loader.batch_size
+            while batch := list(itertools.islice(samples, size)):
+                if len(batch) == size or not self.loader.drop_last:
+                    yield batch
+
+
+def unshared(samples: Any) -> Any:
+    """A collate function may take keys out of samples that are needed again."""
+    if isinstance(samples, list):
+        return [copy.copy(x) if hasattr(x, "keys") else x for x in samples]
+    return copy.copy(samples) if hasattr(samples, "keys") else samples
