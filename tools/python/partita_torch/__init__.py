@@ -11,12 +11,14 @@ if TYPE_CHECKING:
     from .exporting.exporter import export
     from .exporting.matching import match
     from .models.pretrained import load_pretrained
-    from .training.call import train
+    from .training.interface import train
+    from .workers.loaders import SeededLoader
     from .workers.seeding import SeededDataset
 
 __all__ = [
     "InputError",
     "SeededDataset",
+    "SeededLoader",
     "export",
     "load_pretrained",
     "match",
@@ -30,8 +32,9 @@ def __getattr__(name: str) -> object:
         "export": ".exporting.exporter",
         "load_pretrained": ".models.pretrained",
         "match": ".exporting.matching",
-        "train": ".training.call",
+        "train": ".training.interface",
         "SeededDataset": ".workers.seeding",
+        "SeededLoader": ".workers.loaders",
     }
     if name not in modules:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -2,7 +2,10 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Runs the partita command, with options from Python."""
 
+import ctypes
 import difflib
+import functools
+import select
 import json
 import os
 import re
@@ -11,9 +14,9 @@ import signal
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import IO, Any, NoReturn
 
 from .errors import InputError
 
@@ -108,8 +111,37 @@ def check_words(words: list[Any], options: Mapping[str, Any]) -> None:
         raise InputError(error_in(result.stderr))
 
 
-def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
+def _lines_of(
+    pipe: IO[str], meanwhile: Callable[[], None] | None
+) -> Iterator[str]:
+    unread = b""
+    while True:
+        if meanwhile and not select.select([pipe], [], [], 0.02)[0]:
+            meanwhile()
+        elif received := os.read(pipe.fileno(), 1 << 16):
+            *lines, unread = re.split(rb"\r\n?|\n", unread + received)
+            yield from (line.decode(errors="replace") + "\n" for line in lines)
+        else:
+            yield unread.decode(errors="replace")
+            return
+
+
+def _stopping_with_parent() -> Callable[[], object]:
+    """A run that waits for this process must not outlive it."""
+    set_death_signal = 1
+    return functools.partial(
+        ctypes.CDLL(None).prctl, set_death_signal, int(signal.SIGTERM)
+    )
+
+
+def run_training(
+    words: list[Any],
+    options: Mapping[str, Any],
+    meanwhile: Callable[[], None] | None = None,
+) -> None:
     """Shows the output of `partita train`, and passes an interruption on to it.
+
+    `meanwhile` is called often while the run prints nothing.
 
     Raises:
         KeyboardInterrupt: The run has stopped, and has saved what it could.
@@ -132,6 +164,7 @@ def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
         errors="replace",
         env=variables | os.environ | {"PYTHONPATH": variables["PYTHONPATH"]},
         start_new_session=True,
+        preexec_fn=_stopping_with_parent() if meanwhile else None,
     ) as process:
         assert process.stdin and process.stdout
         process.stdin.write(_config(options))
@@ -139,7 +172,7 @@ def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
         errors = ""
         while process.returncode is None:
             try:
-                for line in process.stdout:
+                for line in _lines_of(process.stdout, meanwhile):
                     print(line, end="", flush=True)
                     errors += line if errors or "error: " in line else ""
                 process.wait()
@@ -149,8 +182,7 @@ def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
         raise KeyboardInterrupt
     if process.returncode:
         raise RuntimeError(
-            error_in(errors)
-            or f"partita train ended with {process.returncode}"
+            error_in(errors) or f"partita train ended with {process.returncode}"
         )
 
 

@@ -57,6 +57,17 @@ class EagerStep:
                 f"eager PyTorch fails on the first samples: {summary(error)}"
             ) from error
 
+    def loss_of(self, loss: Loss, batch: Tensors) -> float:
+        device = next(self.root.parameters()).device
+        copy = {name: _widened(x).to(device) for name, x in batch.items()}
+        try:
+            with self._on_copies(), fixed_draws(), torch.enable_grad():
+                return float(loss.compute(self.outputs(copy), copy).detach())
+        except Exception as error:
+            raise SkippedError(
+                f"eager PyTorch fails on the shortest batch: {summary(error)}"
+            ) from error
+
     @contextlib.contextmanager
     def _on_copies(self) -> Iterator[None]:
         with contextlib.ExitStack() as undo:

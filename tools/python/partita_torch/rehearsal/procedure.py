@@ -29,6 +29,7 @@ from .outcome import (
     distances,
     tolerances,
 )
+from .padding import compare_padding
 from .passes import Pass
 from .program import NotFiniteError, Program
 from .verdict import describe_differences
@@ -36,6 +37,26 @@ from .verdict import describe_differences
 # An error counts as rounding if PyTorch itself moves by a tenth as much, when its
 # weights change by one of these shares.
 _NOISES = 1e-6, -1e-6, 4e-6
+
+
+def rehearse(
+    compare: Callable[[Path], str], parent: Path, earlier: Pass | None
+) -> str:
+    """Calls `compare` with a new folder. Returns a line for the user, or raises
+    an InputError."""
+    if earlier and earlier.is_known():
+        return "rehearsed before, with this graph and these options"
+    began = time.monotonic()
+    try:
+        with tempfile.TemporaryDirectory(
+            dir=parent, prefix=".rehearsal-"
+        ) as folder:
+            compared = compare(Path(folder))
+    except (SkippedError, OSError) as error:
+        return f"note: the rehearsal is skipped, because {error}"
+    if earlier:
+        earlier.remember()
+    return f"rehearsed {compared} ({time.monotonic() - began:.0f} s)"
 
 
 @dataclasses.dataclass
@@ -50,25 +71,11 @@ class Rehearsal:
     eager: Callable[[], EagerStep]
     # This tells the user how to go on without a rehearsal.
     override: str
+    # If batches are padded, this is one without and with its padding.
+    padding: tuple[Tensors, Tensors] | None = None
 
     def run(self, earlier: Pass | None = None) -> str:
-        """Returns a line for the user, or raises an InputError."""
-        if earlier and earlier.is_known():
-            return "rehearsed before, with this graph and these options"
-        began = time.monotonic()
-        try:
-            with tempfile.TemporaryDirectory(
-                dir=self.file.parent, prefix=".rehearsal-"
-            ) as folder:
-                compared = self._compare(Path(folder))
-        except (SkippedError, OSError) as error:
-            return f"note: the rehearsal is skipped, because {error}"
-        if earlier:
-            earlier.remember()
-        return (
-            f"rehearsed {compared}: losses, gradients and written tensors agree "
-            f"with PyTorch ({time.monotonic() - began:.0f} s)"
-        )
+        return rehearse(self._compare, self.file.parent, earlier)
 
     def _read(self, first: int, count: int) -> Tensors:
         try:
@@ -88,6 +95,8 @@ class Rehearsal:
         batches = [self._read(1 + i * size, size) for i in range(count)]
         batches = [each | loss.labels(each) for each in batches]
         eager = self.eager()
+        if self.padding:
+            compare_padding(eager, loss, *self.padding, size)
         right = eager.run(loss, batches)
         if not all(map(math.isfinite, right.losses)):
             raise SkippedError(f"PyTorch's losses are {right.losses}")
@@ -114,7 +123,12 @@ class Rehearsal:
                 describe_differences(errors, found, right, start, model, locate)
             )
         evaluation = " and an evaluation" * loss.evaluates
-        return f"{STEPS} steps{evaluation} at a batch of {size}"
+        return (
+            f"{STEPS} steps{evaluation} at a batch of {size}: losses, gradients and "
+            "written tensors agree with PyTorch"
+            + ", and padding leaves the loss as it is"
+            * bool(self.padding)
+        )
 
     def _refusal(self, lines: list[str]) -> InputError:
         heading = "in the rehearsal, the compiled step differs from PyTorch's:"

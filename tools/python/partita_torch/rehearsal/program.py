@@ -40,21 +40,17 @@ class Program:
         return seconds, float(row["memory_bytes_planned"])
 
     def run(self, batches: Sequence[Tensors], rate: float) -> Outcome:
-        """Compiles the model as it is now, and does what `EagerStep.run` does."""
+        """Does what `EagerStep.run` does."""
         folder = self._folder
-        self._partita("compile", len([*batches[0].values()][0]), "-o", "train")
-        flags = self._write("data", batches[:STEPS])
+        flags = [
+            f"--lr={rate!r}",
+            "--metrics=metrics",
+            "--dump-step=step.safetensors",
+        ]
         if batches[STEPS:]:
             flags += ["--eval", *self._write("eval-data", batches[STEPS:])]
         (folder / "metrics").unlink(missing_ok=True)
-        self._call(
-            folder / "train",
-            *flags,
-            f"--lr={rate!r}",
-            *"--epochs=1 --no-shuffle --allow-non-finite --watchdog=0".split(),
-            *"--metrics=metrics --dump-step=step.safetensors".split(),
-            *"--save=saved --save-frozen=off --snapshots=off".split(),
-        )
+        state = self.train(batches[:STEPS], flags)
         lines = (folder / "metrics").read_text().splitlines()
         rows = list(map(json.loads, lines))
         self.metrics = next((row for row in rows if "eval_loss" in row), {})
@@ -63,8 +59,20 @@ class Program:
         return Outcome(
             [float("nan" if each is None else each) for each in losses],
             {name.removeprefix("grad:"): x for name, x in dumped.items()},
-            load_file(folder / "saved/parameters.safetensors"),
+            state,
         )
+
+    def train(self, batches: Sequence[Tensors], flags: list[str]) -> Tensors:
+        """Compiles the model as it is now, and returns its trained tensors."""
+        self._partita("compile", len([*batches[0].values()][0]), "-o", "train")
+        self._call(
+            self._folder / "train",
+            *self._write("data", batches),
+            *flags,
+            *"--epochs=1 --no-shuffle --allow-non-finite --watchdog=0".split(),
+            *"--save=saved --save-frozen=off --snapshots=off".split(),
+        )
+        return load_file(self._folder / "saved/parameters.safetensors")
 
     def _write(self, option: str, batches: Sequence[Tensors]) -> list[str]:
         (self._folder / option).mkdir(exist_ok=True)

@@ -4,6 +4,7 @@
 
 import copy
 import dataclasses
+from collections import UserDict
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NoReturn
 
@@ -42,15 +43,22 @@ def children_of(value: Any, path: FieldPath) -> Mapping[Any, Any] | None:
     return dict(enumerate(value)) if isinstance(value, list | tuple) else None
 
 
+def leaves_in(
+    value: Any, path: FieldPath = ()
+) -> Iterator[tuple[FieldPath, Any]]:
+    if (children := children_of(value, path)) is None:
+        yield path, value
+    for key, child in (children or {}).items():
+        yield from leaves_in(child, (*path, key))
+
+
 def fields_in(
     value: Any, path: FieldPath = ()
 ) -> Iterator[tuple[FieldPath, np.ndarray]]:
     """Yields the fields that hold numbers."""
-    if (children := children_of(value, path)) is not None:
-        for key, child in children.items():
-            yield from fields_in(child, (*path, key))
-    elif (array := fields.as_array(value)) is not None:
-        yield path, array
+    for place, leaf in leaves_in(value, path):
+        if (array := fields.as_array(leaf)) is not None:
+            yield place, array
 
 
 def as_tensor(array: Any) -> torch.Tensor:
@@ -82,6 +90,9 @@ def rebuild(
     if (children := children_of(like, path)) is None:
         return _Unavailable(path)
     parts = {k: rebuild(x, tensors, (*path, k)) for k, x in children.items()}
+    # A step may call the `to` of a tokenizer's result.
+    if isinstance(like, UserDict) and hasattr(like, "to"):
+        return type(like)(parts)
     if isinstance(like, Mapping):
         return parts
     if dataclasses.is_dataclass(like):

@@ -3,7 +3,7 @@
 """Prepares the data sets of a call of train() for the workers."""
 
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -14,13 +14,17 @@ from torch.utils.data import Subset
 from ..errors import InputError
 from ..splits import held_out_marks
 from ..workers import fields
+from ..workers.loader_rows import Padding
 from ..workers.loading import check_map_style
 from ..workers.seeding import SeededDataset, keeping_globals
 from .batches import FieldPath, as_tensor, flattener
 
+Paths = Mapping[str, FieldPath]
+Tensors = dict[str, torch.Tensor]
+
 
 def split(dataset: Any, share: float) -> dict[str, Any]:
-    first_sample({"data": dataset})
+    _check({"data": dataset})
     marks = held_out_marks(share) if 0 < share < 1 else iter(())
     indices: dict[str, list[int]] = {"data": [], "eval_data": []}
     for index, is_held_out in zip(range(len(dataset)), marks, strict=False):
@@ -33,15 +37,12 @@ def split(dataset: Any, share: float) -> dict[str, Any]:
     return {key: Subset(dataset, each) for key, each in indices.items()}
 
 
-def first_sample(datasets: Mapping[str, Any]) -> Any:
+def _check(datasets: Mapping[str, Any]) -> None:
     for key, dataset in datasets.items():
         try:
             check_map_style(dataset)
         except fields.DatasetError as error:
             raise InputError(f"the {key.replace('_', ' ')} {error}") from None
-    with keeping_globals():
-        sample = SeededDataset(datasets["data"])[0]
-    return sample[0] if fields.count_patches(sample) else sample
 
 
 class _MonaiSetUp:
@@ -70,36 +71,81 @@ def write_pickle(datasets: Mapping[str, Any], path: Path) -> None:
             ) from error
 
 
-def for_workers(
-    datasets: dict[str, Any], sample: Any, paths: Mapping[str, FieldPath]
-) -> tuple[dict[str, Any], list[str]]:
-    """Returns data sets with flat samples, and the values of --array for them."""
-    if isinstance(sample, Mapping):
-        is_flat = all(len(x) == 1 and type(x[0]) is str for x in paths.values())
-    else:
-        places = len(sample) if isinstance(sample, list | tuple) else 0
-        is_flat = len(fields.fields_of(sample)) == places
-        is_flat &= all(len(path) == 1 for path in paths.values())
-    names = sorted(paths, key=lambda name: name != "labels")
-    if is_flat:
-        return datasets, [f"{name}={paths[name][0]}" for name in names]
-    flat = {key: flattener(paths)(each) for key, each in datasets.items()}
-    return flat, [f"{name}={name}" for name in names]
+class Datasets:
+    """Has the map-style data sets of a call, by the options that they go to."""
 
+    # A DataLoader has its own values for these.
+    batch = workers = 0
+    shared: frozenset[FieldPath] = frozenset()
 
-def reader(
-    dataset: Any, paths: Mapping[str, FieldPath]
-) -> Callable[[range], dict[str, torch.Tensor]]:
-    """Returns a function that makes a batch in this process."""
-    seeded = SeededDataset(flattener(paths)(dataset))
+    def __init__(self, datasets: dict[str, Any]) -> None:
+        self.datasets = datasets
+        self.padding: dict[FieldPath, Padding] = {}
+        self.notes: list[str] = []
+        self.sample = self._first_sample()
 
-    def read(numbers: range) -> dict[str, torch.Tensor]:
+    def _first_sample(self) -> Any:
+        _check(self.datasets)
         with keeping_globals():
-            items = [seeded[i % len(seeded)] for i in numbers]
-        rows = [x[0] if fields.count_patches(x) else x for x in items]
-        return {
-            name: as_tensor([fields.as_array(row[name]) for row in rows])
-            for name in paths
-        }
+            item = SeededDataset(self.datasets["data"])[0]
+        self._patches = fields.count_patches(item)
+        return item[0] if self._patches else item
 
-    return read
+    def facts(self) -> list[Any]:
+        """Returns what tells these data from those of another call."""
+        arrays = fields.arrays_of(self.sample).values()
+        return [str(len(self.datasets["data"])), *(x.tobytes() for x in arrays)]
+
+    def count_samples(self) -> int:
+        """Returns the samples of an epoch."""
+        return len(self.datasets["data"]) * max(self._patches, 1)
+
+    def for_workers(self, paths: Paths) -> tuple[dict[str, Any], list[str]]:
+        """Returns data sets with flat samples, and the values of --array for them."""
+        sample, datasets = self.sample, self.datasets
+        if isinstance(sample, Mapping):
+            is_flat = all(
+                len(x) == 1 and type(x[0]) is str for x in paths.values()
+            )
+        else:
+            places = len(sample) if isinstance(sample, list | tuple) else 0
+            is_flat = len(fields.fields_of(sample)) == places
+            is_flat &= all(len(path) == 1 for path in paths.values())
+        names = sorted(paths, key=lambda name: name != "labels")
+        if is_flat:
+            return datasets, [f"{name}={paths[name][0]}" for name in names]
+        flat = {key: flattener(paths)(each) for key, each in datasets.items()}
+        return flat, [f"{name}={name}" for name in names]
+
+    def reader(self, paths: Paths) -> Callable[[range], Tensors]:
+        """Returns a function that makes a batch in this process."""
+        seeded = SeededDataset(flattener(paths)(self.datasets["data"]))
+
+        def read(numbers: range) -> Tensors:
+            with keeping_globals():
+                items = [seeded[i % len(seeded)] for i in numbers]
+            return stacked(
+                [x[0] if fields.count_patches(x) else x for x in items]
+            )
+
+        return read
+
+    def evaluated_rows(self, paths: Paths, seed: int) -> Iterator[Any]:
+        """Yields these fields of the samples of an evaluation, in its order."""
+        seeded = SeededDataset(
+            flattener(paths)(self.datasets["eval_data"]), seed
+        )
+        for index in range(len(seeded)):
+            item = seeded[index]
+            yield from item if fields.count_patches(item) else [item]
+
+    def padding_example(self, paths: Paths) -> tuple[Tensors, Tensors] | None:
+        """Returns the shortest batch without and with its padding, if any has that."""
+        return None
+
+
+def stacked(rows: list[Any]) -> Tensors:
+    return {
+        name: as_tensor([fields.as_array(row[name]) for row in rows])
+        for name in rows[0]
+    }

@@ -62,6 +62,13 @@ class Run:
             _read(self.directory / "status.json").get("outcome") == "finished"
         )
 
+    def last_checkpoint(self, folder: Any = None) -> Path | None:
+        """`folder` is that of the option `checkpoint`, if it is given."""
+        found = Path(folder or self.directory / "checkpoints").glob(
+            "step-*[0-9]"
+        )
+        return max(found, key=lambda x: (len(x.name), x.name), default=None)
+
     def folder_of(self, name: str) -> Path:
         return self._inputs / name
 

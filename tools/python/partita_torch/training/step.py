@@ -75,6 +75,10 @@ class Recipe:
         )
         # These are the further modules of the step, by their prefixes.
         self.others: dict[str, nn.Module] = {}
+        # These fields are one number for the whole batch, which each row repeats.
+        self.shared: set[FieldPath] = set()
+        # These are the ids of the optimizers' parameters, if the call has any.
+        self.optimized: set[int] | None = None
         self.root = Step(self)
         self.paths = self._name_fields()
 
@@ -143,6 +147,7 @@ class Recipe:
 
     def compute(self, values: tuple[torch.Tensor, ...]) -> Any:
         tensors = dict(zip(self.inputs.values(), values, strict=True))
+        tensors |= {x: tensors[x][0] for x in tensors if x in self.shared}
         batch, binding = rebuild(self.sample, tensors), self.binding
         if self.function:
             takes_module = len(Parameters(self.function).required) > 1

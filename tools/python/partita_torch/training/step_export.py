@@ -28,7 +28,8 @@ select_outputs = functools.partial(named_outputs, names=None)
 
 @contextlib.contextmanager
 def in_training(recipe: Recipe, keep_modes: bool) -> Iterator[None]:
-    """Other modules keep their modes, and one in eval mode is not trained."""
+    """Other modules keep their modes. What the optimizers have is trained, and
+    without these all but the other modules' layers in eval mode."""
     with untouched(recipe.root):
         if not keep_modes:
             enter_training(recipe.module)
@@ -38,6 +39,9 @@ def in_training(recipe: Recipe, keep_modes: bool) -> Iterator[None]:
 
 
 def _idle_parameters(recipe: Recipe) -> set[torch.Tensor]:
+    if recipe.optimized is not None:
+        every = recipe.root.parameters()
+        return {x for x in every if id(x) not in recipe.optimized}
     layers = (x for other in recipe.others.values() for x in other.modules())
     idle = {
         each
@@ -127,7 +131,7 @@ def describe_step(recipe: Recipe, model: ir.Model) -> Iterator[str]:
     for name, other in recipe.others.items():
         if dict(other.named_parameters(name)).keys() - frozen:
             yield f"trains    '{name}' too, wherever it gets a gradient"
-        if not idle.isdisjoint(other.parameters()):
+        if recipe.optimized is None and not idle.isdisjoint(other.parameters()):
             yield f"note: the layers of '{name}' in eval mode are not trained"
 
 

@@ -1,0 +1,136 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Answers the requests of a run with the user's metrics and callback."""
+
+import dataclasses
+import functools
+import json
+import math
+import shutil
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ..errors import InputError, summary
+from ..workers import fields
+from ..workers.seeding import keeping_globals
+from .datasets import Datasets, stacked
+from .step import Recipe
+
+_LABEL_OUTPUTS = "labels", "label", "targets", "target"
+
+
+class EvalPrediction(NamedTuple):
+    """As in transformers, each is an array, or a tuple if there are several."""
+
+    predictions: Any
+    label_ids: Any
+
+
+def _one_or_all(arrays: list[np.ndarray]) -> Any:
+    return arrays[0] if len(arrays) == 1 else tuple(arrays) or None
+
+
+@dataclasses.dataclass
+class Scorer:
+    compute_metrics: Callable[[EvalPrediction], Mapping[str, float]]
+    recipe: Recipe
+    data: Datasets
+    # These are the names of the graph's outputs with a row for each sample.
+    outputs: list[str]
+    seed: int = 0
+
+    def __post_init__(self) -> None:
+        if not set(self.outputs) - set(_LABEL_OUTPUTS):
+            raise InputError(
+                "compute_metrics needs predictions; let the step return them "
+                "beside its loss, as in {'loss': loss, 'logits': logits}"
+            )
+
+    def __call__(self, folder: Path) -> dict[str, float | None]:
+        files = {name: folder / f"{name}.npy" for name in self.outputs}
+        arrays = {name: np.load(x) for name, x in files.items() if x.exists()}
+        labels = [arrays.pop(x) for x in _LABEL_OUTPUTS if x in arrays]
+        labels = labels or [each.copy() for each in self._labels]
+        found = self.compute_metrics(
+            EvalPrediction(_one_or_all([*arrays.values()]), _one_or_all(labels))
+        )
+        try:
+            numbers = {
+                str(k).removeprefix("eval_"): float(x) for k, x in found.items()
+            }
+        except (AttributeError, TypeError, ValueError):
+            raise InputError(
+                f"compute_metrics returns {found!r:.200}, expected a dict of numbers"
+            ) from None
+        return {k: x if math.isfinite(x) else None for k, x in numbers.items()}
+
+    @functools.cached_property
+    def _labels(self) -> list[np.ndarray]:
+        """A step's labels are the fields named so, or else its last field."""
+        paths, targets = self.recipe.paths, self.recipe.binding.targets
+        chosen = [
+            n
+            for n, x in paths.items()
+            if any(x[: len(t)] == t for t in targets)
+        ]
+        if not chosen and self.recipe.loss_flag == "causal_lm":
+            has_own = (
+                isinstance(self.data.sample, Mapping)
+                and "labels" in self.data.sample
+            )
+            paths = {
+                "labels": ("labels",) if has_own else next(iter(paths.values()))
+            }
+        chosen = (
+            chosen
+            or [name for name in paths if name in _LABEL_OUTPUTS]
+            or [name for name in paths if fields.names_target(name)]
+            or list(paths)[-1:]
+        )
+        with keeping_globals():
+            rows = self.data.evaluated_rows(
+                {x: paths[x] for x in chosen}, self.seed
+            )
+            return [each.numpy() for each in stacked(list(rows)).values()]
+
+
+class Listener:
+    """Is the other end of --callback. A handler gets the folder with the files."""
+
+    def __init__(
+        self, folder: Path, handlers: Mapping[str, Callable[[Path], Any]]
+    ) -> None:
+        self._folder, self._handlers = folder.absolute(), handlers
+        self._answered: set[str] = set()
+        # The run saves and ends after this, and then train() raises it.
+        self.failure: BaseException | None = None
+
+    def options(self) -> dict[str, Any]:
+        return {
+            "callback": ",".join(self._handlers),
+            "callback_dir": self._folder,
+        }
+
+    def answer(self) -> None:
+        for request in self._folder.glob("request-*"):
+            number = request.name.removeprefix("request-")
+            if not number.isdecimal() or number in self._answered:
+                continue
+            self._answered.add(number)
+            try:
+                event = json.loads(request.read_text())["event"]
+            except FileNotFoundError:
+                # A run that is stopped takes its request back.
+                continue
+            try:
+                reply = {"metrics": self._handlers[event](self._folder)}
+            except (Exception, SystemExit) as error:
+                self.failure, reply = error, {"error": summary(error)}
+            (self._folder / ".reply").write_text(json.dumps(reply))
+            (self._folder / ".reply").replace(self._folder / f"reply-{number}")
+
+    def close(self) -> None:
+        shutil.rmtree(self._folder, ignore_errors=True)

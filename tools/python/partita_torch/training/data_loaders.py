@@ -1,0 +1,175 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Prepares the DataLoaders of a call of train() for the workers."""
+
+import contextlib
+import types
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from torch.utils.data import DataLoader, IterableDataset, default_collate
+
+from ..errors import InputError
+from ..workers.fields import DatasetError
+from ..workers.loader_rows import (
+    Arrays,
+    LoaderRows,
+    count_batches,
+    padded,
+    rows_in,
+)
+from ..workers.loaders import SeededLoader, is_loader
+from ..workers.seeding import keeping_globals
+from .batches import as_tensor, fields_in, leaves_in, rebuild, spell
+from .datasets import Datasets, Paths, Tensors, split, stacked
+from .padding import Lengths, Wishes
+
+
+def open_data(
+    training: Any, evaluation: Any, options: dict[str, Any], wishes: Wishes
+) -> Datasets:
+    """Takes `validation_split` out of the options."""
+    data = {"data": training}
+    if evaluation is not None:
+        data["eval_data"] = evaluation
+    if isinstance(training, IterableDataset):
+        data["data"] = training = DataLoader(training, options.get("batch", 1))
+    elif is_loader(training) and options.get("no_shuffle"):
+        raise InputError(
+            "no_shuffle is for a Dataset; a DataLoader has its own order"
+        )
+    share = options.pop("validation_split", None)
+    if share and evaluation is not None:
+        raise InputError("validation_split and eval_data exclude each other")
+    if is_loader(training):
+        if share:
+            raise InputError(
+                "validation_split is for a Dataset; give a second DataLoader as eval_data"
+            )
+        if evaluation is not None and not is_loader(evaluation):
+            sampler = training.batch_sampler
+            with keeping_globals():
+                size = None if sampler is None else len(next(iter(sampler)))
+            data["eval_data"] = DataLoader(
+                evaluation, size, collate_fn=training.collate_fn
+            )
+        return DataLoaders(data, wishes)
+    if wishes.max_length or wishes.pad_values:
+        raise InputError(
+            "max_length and pad_values are for the batches of a DataLoader"
+        )
+    if is_loader(evaluation):
+        is_plain = evaluation.collate_fn is default_collate
+        if not is_plain or len(evaluation.sampler) != len(evaluation.dataset):
+            raise InputError(
+                "eval_data is a DataLoader; give the training data as one too"
+            )
+        data["eval_data"] = evaluation.dataset
+    return Datasets(split(training, float(share)) if share else data)
+
+
+@contextlib.contextmanager
+def _reading() -> Iterator[None]:
+    try:
+        with keeping_globals():
+            yield
+    except DatasetError as error:
+        raise InputError(f"the DataLoader {error}") from None
+
+
+class DataLoaders(Datasets):
+    """A sample is a row of a batch, after its collate function and its padding."""
+
+    def __init__(self, loaders: dict[str, Any], wishes: Wishes) -> None:
+        self._wishes = wishes
+        self.workers = loaders["data"].num_workers
+        with _reading():
+            self._loaders = [SeededLoader(each) for each in loaders.values()]
+            self._steps = self._loaders[0].length
+            super().__init__(loaders)
+
+    def _first_sample(self) -> Any:
+        batch = self._loaders[0].batch(0, 0)
+        self._first = arrays = dict(fields_in(batch))
+        self.batch = rows_in({spell(path): x for path, x in arrays.items()})
+        self.shared = frozenset(
+            path for path, x in arrays.items() if not x.ndim
+        )
+        self._lengths = Lengths(self._loaders, self._wishes)
+        self.padding = self._lengths.padding
+        self.notes += self._lengths.describe()
+        arrays = padded(arrays, self.padding)
+        row = {path: x[0] if x.ndim else x for path, x in arrays.items()}
+        return rebuild(batch, dict(leaves_in(batch)) | row)
+
+    def facts(self) -> list[Any]:
+        arrays = self._first.values()
+        return [str(self._loaders[0].length), *(x.tobytes() for x in arrays)]
+
+    def count_samples(self) -> int:
+        """A stream has epochs only once this has been asked."""
+        with _reading():
+            self._steps = self._steps or count_batches(self._loaders[0])
+        return self._steps * self.batch
+
+    def _described(self, key: str, paths: Paths) -> Any:
+        return types.SimpleNamespace(
+            loader=self.datasets[key],
+            paths=dict(paths),
+            padding={
+                n: self.padding[x]
+                for n, x in paths.items()
+                if x in self.padding
+            },
+            steps=self._steps if key == "data" else 0,
+        )
+
+    def _with_token_fields(self, paths: Paths) -> Paths:
+        """A causal language model's loss finds these two by their names."""
+        names = "labels", "attention_mask"
+        return {x: (x,) for x in names if (x,) in self._first} | dict(paths)
+
+    def for_workers(self, paths: Paths) -> tuple[dict[str, Any], list[str]]:
+        every = self._with_token_fields(paths)
+        described = {key: self._described(key, every) for key in self.datasets}
+        return described, [f"{name}={name}" for name in paths]
+
+    def _rows(self, key: str, paths: Paths, seed: int = 0) -> LoaderRows:
+        rows = LoaderRows(self._described(key, paths), seed, [], key != "data")
+        with _reading():
+            rows.adopt(rows.measure())
+        return rows
+
+    def reader(self, paths: Paths) -> Callable[[range], Tensors]:
+        rows = self._rows("data", paths)
+
+        def read(numbers: range) -> Tensors:
+            # The rows of a batch belong together.
+            start = numbers.start - numbers.start % min(
+                len(numbers), self.batch
+            )
+            with _reading():
+                return stacked(
+                    [rows.get(start + i) for i in range(len(numbers))]
+                )
+
+        return read
+
+    def evaluated_rows(self, paths: Paths, seed: int) -> Iterator[Any]:
+        rows = self._rows("eval_data", paths, seed)
+        return map(rows.get, range(len(rows)))
+
+    def padding_example(self, paths: Paths) -> tuple[Tensors, Tensors] | None:
+        if not self.padding:
+            return None
+        shortest = self._lengths.shortest
+
+        def named(arrays: Arrays) -> Tensors:
+            return {
+                name: as_tensor(
+                    x if (x := arrays[path]).ndim else [x] * rows_in(arrays)
+                )
+                for name, path in self._with_token_fields(paths).items()
+            }
+
+        return named(shortest), named(padded(shortest, self.padding))
