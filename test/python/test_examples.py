@@ -25,9 +25,20 @@ import stand_ins
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 FILES = {each.name for each in (ROOT / "examples").iterdir() if each.is_file()}
 COMMANDS = re.findall(r"\| `(.*)` \|", manual.EXAMPLES.read_text())
-*SERVED, CHATS, ASK, PREFERENCES, UNET, _, _, CONVNET, PLAN, TRAIN, WALK = (
-    COMMANDS
-)
+(
+    *SERVED,
+    CHATS,
+    ASK,
+    PREFERENCES,
+    UNET,
+    GPT,
+    _,
+    _,
+    CONVNET,
+    PLAN,
+    TRAIN,
+    WALK,
+) = COMMANDS
 
 
 @pytest.fixture(autouse=True)
@@ -138,6 +149,11 @@ def test_unet():
     assert "2 ranks as threads, grid domain=2" in said
     held_out, in_pytorch = re.findall(r"(?m)^Dice ([\d.]+) on", said)
     assert float(held_out) > 0.85 and float(in_pytorch) > 0.85
+
+
+def test_gpt():
+    ours, theirs = (float(follow(GPT + x).split()[-1]) for x in ("", " --loop"))
+    assert ours < 2.5 and ours == pytest.approx(theirs, rel=0.01)
 
 
 def test_unequal_hosts_and_the_walk():

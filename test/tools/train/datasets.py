@@ -51,6 +51,76 @@ def kill_ranks(hosts, host):
                 os.kill(process, signal.SIGKILL)
 
 
+def launch_from(hosts):
+    os.mkdir("bin")
+    runs.write_script(
+        "bin/partita",
+        f'exec ip netns exec {hosts.name(0)} {shutil.which("partita")} "$@"',
+    )
+    os.environ["PATH"] = f"{os.path.abspath('bin')}:{os.environ['PATH']}"
+
+
+def moves_a_script_through_a_kill():
+    """Rank 0 is remote, so the launcher carries each request and reply."""
+    import itertools
+
+    import partita_torch
+    import torch
+    import usual_scripts
+
+    scripts, seen = [], []
+    for _ in range(2):
+        torch.manual_seed(0)
+        scripts.append(usual_scripts.gpt(width=64, depth=2))
+    ours, theirs = scripts
+    held_out = list(itertools.islice(ours["dataset"].dataset, 5))
+
+    def step(model, batch):
+        logits = model(batch[0])
+        loss = torch.nn.functional.cross_entropy(
+            logits.flatten(0, 1), batch[1].flatten()
+        )
+        return {"loss": loss, "logits": logits}
+
+    def score(evaluated):
+        seen.append(
+            (evaluated.predictions.argmax(-1) == evaluated.label_ids).mean()
+        )
+        if len(seen) == 2:
+            kill_ranks(hosts, 2)
+        return {"hits": seen[-1]}
+
+    with Hosts() as hosts, contextlib.redirect_stdout(io.StringIO()) as said:
+        launch_from(hosts)
+        result = partita_torch.train(
+            **ours | {"step": step},
+            eval_data=held_out,
+            compute_metrics=score,
+            eval_every=5,
+            steps=usual_scripts.STEPS,
+            hosts=[hosts.address(1), hosts.address(2)],
+            ssh=hosts.ssh,
+            zero=1,
+            search="off",
+            checkpoint_every=4,
+        )
+    assert "restart 1" in said.getvalue(), said.getvalue()
+    lines = result["history"]
+    numpy.testing.assert_allclose(
+        [x["loss"] for x in lines if "loss" in x],
+        [x["loss"] for x in usual_scripts.loop(theirs, theirs["dataset"])],
+        rtol=5e-3,
+    )
+    assert [x["eval_after_step"] for x in lines if "eval_hits" in x] == [
+        5,
+        10,
+        15,
+        20,
+    ]
+    assert seen[0] < seen[-1] and abs(result["eval_hits"] - seen[-1]) < 1e-6
+    assert all(x["step"] == 20 for x in ours["optimizer"][1].state.values())
+
+
 def trains_the_guides_job():
     import partita_torch
     import test_volumes_guide as guide
@@ -73,12 +143,7 @@ def trains_the_guides_job():
     with Hosts() as hosts, contextlib.redirect_stdout(io.StringIO()) as said:
         # On slow links the run cannot end before the kill.
         hosts.shape("20mbit")
-        os.mkdir("bin")
-        runs.write_script(
-            "bin/partita",
-            f'exec ip netns exec {hosts.name(0)} {shutil.which("partita")} "$@"',
-        )
-        os.environ["PATH"] = f"{os.path.abspath('bin')}:{os.environ['PATH']}"
+        launch_from(hosts)
         threading.Thread(target=kill_midway, daemon=True).start()
         variables, start = guide.run_guide(
             on_hosts,
