@@ -184,10 +184,19 @@ private:
   /// order. The classes of a stage run shards of the same operations, so their
   /// order is the same across communicators, too.
   void verifyAgreement(StringRef phase, MutableArrayRef<Checked> functions) {
-    if (functions.size() != ranksOf.size())
+    // A pipeline rank has directions only if one of its optimizers needs them.
+    auto takesPart = [&](const auto &entry) {
+      return llvm::any_of(functions, [&](const Checked &each) {
+        return spmd::phaseOf(each.function) != spmd::Phase::directions ||
+               stageOf.lookup(spmd::classOf(each.function)) ==
+                   entry.second;
+      });
+    };
+    if (size_t classes = llvm::count_if(stageOf, takesPart);
+        functions.size() != classes)
       refuse(functions.front().function,
              "phase '" + phase + "' has " + Twine(functions.size()) +
-                 " functions for " + Twine(ranksOf.size()) +
+                 " functions for " + Twine(classes) +
                  " classes; expected one for each");
     // What follows after a fault is not known.
     bool areGood = llvm::all_of(functions, std::mem_fn(&Checked::isGood));

@@ -13,19 +13,24 @@
 
 #include <algorithm>
 #include <cmath>
+#include <locale>
 #include <sstream>
 
 using namespace partita;
 
-/// Cells hold names and numbers, so quotes never enclose a separator.
+/// Cells hold names and numbers, so a comma inside one is a decimal comma.
 static std::vector<std::string> cellsOf(const std::string &line,
                                         char separator) {
   std::vector<std::string> cells(1);
+  bool isQuoted = false;
   for (char letter : line)
-    if (letter == separator)
+    if (letter == '"')
+      isQuoted = !isQuoted;
+    else if (letter == separator && !isQuoted)
       cells.emplace_back();
-    else if (letter != '"')
-      cells.back() += letter == ',' ? '.' : letter;
+    else
+      cells.back() +=
+          letter == ',' ? '.' : std::tolower(letter, std::locale::classic());
   for (std::string &cell : cells) {
     cell.erase(cell.find_last_not_of(" \t") + 1);
     cell.erase(0, cell.find_first_not_of(" \t"));
@@ -109,10 +114,13 @@ void ScheduleTable::readRow(const std::vector<std::string> &cells) {
   if (cells.size() > columns.size() || cells.size() <= stepColumn)
     throw Error("found " + std::to_string(cells.size()) + " cells, expected " +
                 std::to_string(columns.size()));
-  double step = numberInCell(cells[stepColumn]);
-  if (step != std::floor(step) || step <= double(lastStep) ||
+  const std::string &given = cells[stepColumn];
+  double step = numberInCell(given);
+  // The step 2.000 may mean two thousand.
+  bool isGrouped = given.size() > 4 && given[given.size() - 4] == '.';
+  if (isGrouped || step != std::floor(step) || step <= double(lastStep) ||
       step > (lastStep > 0 ? 1e18 : 1))
-    throw Error("found the step '" + cells[stepColumn].substr(0, 80) +
+    throw Error("found the step '" + given.substr(0, 80) +
                 "', expected whole numbers that begin at 1 and rise");
   lastStep = std::int64_t(step);
   for (std::size_t i = 0; i < cells.size(); ++i) {

@@ -322,7 +322,7 @@ FIXED_ROWS = [
     ("model: own", "output:means", "gossip$", "d=2"),
     ("model: own", "gossip$", "d=2", "micro-batch 2"),
     # Each replica counts the labels that it reads from a Dataset.
-    ("model: cnn", "--class-w", "gossip$", "d=2", "own.py"),
+    ("model: cnn", "--class-w", "gossip$", "d=2", "own.py:s"),
     # The search keeps tokens with their samples where batch shards are uneven.
     ("model: experts", "11$", "--zero-group", "gossip$", "--allow g"),
     # A rule for all layers must not shard the experts' shares as a batch.

@@ -117,6 +117,8 @@ def test_all_plans_are_proven(h):
     mixed = "--optimizer muon --group wte:optimizer=adafactor --group ln_1:optimizer=adafactor"
     for plan in *PLANS, "--ranks 2 --sync parameter_server --servers 1":
         h.lower(f"{COMMON} {mixed} {plan}")
+    # Only the last stage has a direction.
+    h.lower(f"{COMMON} --group ln_f:optimizer=adafactor --ranks 2 --pipeline 2")
 
 
 @forms("", "cpu cuda")

@@ -199,6 +199,9 @@ private:
   }
 
   void visitLaunch(const Action &launch) {
+    // The update is judged by the gradient that its direction was made of.
+    if (launch.name == kStoreDirectionKernel)
+      return;
     GradientSum linear;
     for (int buffer : launch.reads)
       if (launch.isSum())

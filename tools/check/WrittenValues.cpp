@@ -42,6 +42,9 @@ bool ValueCheck::admitWrite(const Buffer &buffer, const Value &value) {
 }
 
 void ValueCheck::checkReadsOfWritten(const Action &launch) {
+  // Like the update, a direction goes on from the written value.
+  if (launch.name == kLoadShardKernel)
+    return;
   for (int index : launch.reads)
     if (const Buffer &buffer = phase.buffers[index];
         writtenByModel.count(buffer.name) != 0 && isOpenToModel(buffer))
