@@ -213,7 +213,8 @@ def check_model(name, seed, most_trained, most_compared):
             yield f"{subject.describe(row)}\n  {difference}"
     for row in rows:
         if errors := subject.compile(row, keeps_ir=row in trained):
-            yield f"{subject.describe(subject.minimize(row, errors))}\n  {errors}"
+            least = subject.describe(subject.minimize(row, errors))
+            yield f"{least}\n  {errors}  out of {subject.describe(row)}"
         elif row in trained:
             try:
                 round_trip(
