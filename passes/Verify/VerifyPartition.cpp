@@ -188,8 +188,7 @@ private:
     auto takesPart = [&](const auto &entry) {
       return llvm::any_of(functions, [&](const Checked &each) {
         return spmd::phaseOf(each.function) != spmd::Phase::directions ||
-               stageOf.lookup(spmd::classOf(each.function)) ==
-                   entry.second;
+               stageOf.lookup(spmd::classOf(each.function)) == entry.second;
       });
     };
     if (size_t classes = llvm::count_if(stageOf, takesPart);

@@ -241,15 +241,6 @@ REFUSALS = [
     ("shards the batch", GOSSIP, "2:model|2:domain"),
     ("inside a replica", GOSSIP, "--zero [123]", "--ranks [23]|d=2"),
     ("inside a replica", GOSSIP, "--zero [123]", *ALL_DEVICES),
-    # The search makes both axes of such small stages data parallel.
-    (
-        "inside a replica",
-        GOSSIP,
-        "--zero [123]",
-        "2x2",
-        "--pipeline [234]",
-        "--search on|--allow",
-    ),
     ("a replica has no samples", *OWN_STATISTICS, "{sizes}"),
     (
         "a replica has no samples",

@@ -216,11 +216,13 @@ def check_model(name, seed, most_trained, most_compared):
             least = subject.describe(subject.minimize(row, errors))
             yield f"{least}\n  {errors}  out of {subject.describe(row)}"
         elif row in trained:
+            # Only a CUDA program has engines to choose from.
+            own = row if row["target"] else {**row, "engines": ""}
             try:
                 round_trip(
                     subject.model,
                     subject.flags(row),
-                    " ".join(row[group] for group in OF_THE_PROGRAM),
+                    " ".join(own[group] for group in OF_THE_PROGRAM),
                     toolchains,
                 )
             except (AssertionError, RuntimeError) as error:

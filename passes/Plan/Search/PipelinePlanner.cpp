@@ -143,6 +143,10 @@ std::vector<ChainCost *> PipelinePlanner::splitsOf(const Division &division,
     counts = {1};
   if (given.zero > 0 && counts.size() > 1 && counts.back() == widest)
     counts.pop_back();
+  // With the batch on all axes, a replica would have no ranks for ZeRO.
+  if (given.changesAlgorithm() && given.zero > 0 && given.zeroGroup == 0 &&
+      options.grid && options.grid->sizes.size() > 1)
+    counts = {options.grid->sizes.back()};
 
   std::vector<ChainCost *> list;
   for (int64_t count : counts) {
