@@ -1,7 +1,8 @@
 # The programs; the scripts beside them need no build.
 foreach(tool IN ITEMS
     check lib partita partita-opt partita-translate partita-lsp-server
-    channels-bench kernels-bench partita-measure partita-probe partita-gpus)
+    channels-bench kernels-bench partita-measure partita-probe partita-gpus
+    partita-loopback)
   partita_add_room(${tool})
 endforeach()
 partita_add_room(benchmarks/recorder)
@@ -12,7 +13,8 @@ add_custom_target(partita-commit COMMAND "${CMAKE_COMMAND}"
   VERBATIM)
 install(FILES "${commitFile}" DESTINATION share/partita)
 
-add_dependencies(partita partita-commit partita-probe partita-gpus)
+add_dependencies(partita partita-commit partita-probe partita-gpus
+  partita-loopback)
 
 # What training on this machine needs, without and with a GPU. The compiler
 # brings the runtime and the one level of CPU kernels that suits this machine.

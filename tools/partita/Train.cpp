@@ -123,7 +123,7 @@ void addRunOptions(Command &line, launch::Training &training) {
       "the cache of compiled programs (default: ~/.cache/partita/programs)",
       training.cacheDirectory, Path::outputDirectory);
   line.integer("--max-restarts", "N",
-               "how often to restart from the last checkpoint after a rank or "
+               "how often to restart from the same checkpoint after a rank or "
                "host is lost (default 3)",
                training.maxRestarts, 0);
   line.onOff(

@@ -156,7 +156,13 @@ def first_falls_silent():
         other = labels.read_bytes()[:-8000] + bytes(8000)
         labels.write_bytes(other)
         said = finish_without(
-            hosts, hosts.silence, 1, "--tensorboard", "events", "--search", "off"
+            hosts,
+            hosts.silence,
+            1,
+            "--tensorboard",
+            "events",
+            "--search",
+            "off",
         )
         assert [f"to {hosts.address(host)}" in said for host in (1, 2, 3)] == [
             True,
@@ -203,6 +209,14 @@ def third_is_cut_off():
             hosts, hosts.unplug, 3, "--plan", "plan.json", "--watchdog", 10
         )
         assert "planning again for 2 ranks, without --plan" in said, said
+
+
+def first_is_cut_off():
+    """The two others stay, although mpirun no longer reaches them."""
+    with Hosts() as hosts:
+        finish_without(
+            hosts, hosts.unplug, 1, "--search", "off", "--watchdog", 10
+        )
 
 
 def mpirun_hangs_once():

@@ -170,7 +170,28 @@ def interruptions(*where):
         job.until(lambda: "restart 1 of 1" in job.said())
         progress(job)
         os.kill(ranks()[0], signal.SIGKILL)
+        # The new checkpoint has reset the count.
+        job.until(lambda: job.said().count("restart 1 of 1") == 2)
+        progress(job)
+        job.process.terminate()
+        job.ends(143)
+    rarely = [
+        *where,
+        *FOREVER,
+        "--checkpoint-every",
+        10**9,
+        "--snapshots",
+        "off",
+    ]
+    with Job(*rarely, "--max-restarts", 1, run="stuck") as job:
+        for starts in 1, 2:
+            job.until(
+                lambda n=starts: job.said().count("samples per step") == n
+            )
+            for each in ranks():
+                os.kill(each, signal.SIGKILL)
         job.ends(1, "--max-restarts is used up")
+    shutil.rmtree("stuck")
     for number in [signal.SIGTERM, signal.SIGINT]:
         with Job(*often) as job:
             progress(job)

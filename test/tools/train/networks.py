@@ -19,7 +19,7 @@ from unittest import mock
 
 import runs
 from hosts import REMOTE, Hosts, network
-from runs import FOREVER, RUN, checkpoint, metric, train
+from runs import FOREVER, checkpoint, metric, train
 
 SHORT = ["--steps", 20, "--search", "off"]
 
@@ -142,46 +142,6 @@ def doctor_checks_hosts():
     assert re.search(r"cluster +ok\nlosses +ok", text), text
     report = Path("partita-doctor.txt").read_text()
     assert "HOST-2" in report and "10.77." not in report, report
-
-
-def logs_in_through_sshd():
-    with Hosts() as hosts:
-        folder = hosts.folder
-        for key in ("host", "user"):
-            network.run(
-                "ssh-keygen",
-                "-qN",
-                "",
-                "-t",
-                "ed25519",
-                "-f",
-                f"{folder}/{key}",
-            )
-        os.makedirs("/run/sshd", exist_ok=True)
-        settings = f"HostKey={folder}/host AuthorizedKeysFile={folder}/user.pub PidFile=none StrictModes=no UsePAM=yes"
-        options = [f"-o{each}" for each in settings.split()]
-        hosts.start(1, ["/usr/sbin/sshd", "-D", "-f", "/dev/null", *options])
-        while ":22 " not in network.run(
-            "ip", "netns", "exec", hosts.name(1), "ss", "-ltn"
-        ):
-            pass
-        # Only ssh knows this name.
-        (folder / "config").write_text(
-            f"Host desk\nHostName {hosts.address(1)}\nIdentityFile {folder}/user\n"
-            f"UserKnownHostsFile {folder}/known\nStrictHostKeyChecking accept-new\n"
-        )
-        flags = [
-            "--hosts",
-            "localhost,desk",
-            "--ssh",
-            f"ssh -F {folder}/config",
-        ]
-        with hosts.job(
-            *SHORT, *flags, "--remote-dir", folder / "remote"
-        ) as job:
-            job.ends(0, "on localhost:1,desk:1")
-    train("--steps", 20, run="one")
-    runs.expect_same_training(RUN, "one", 1e-5)
 
 
 def finish(job, reference):

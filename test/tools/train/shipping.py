@@ -18,7 +18,7 @@ from hosts import REMOTE, Hosts
 from networks import SHORT, partita
 from runs import RUN, train
 
-PROGRAMS = ("mpirun", "orted", "prted", "rsync", "c++", "partita")
+PROGRAMS = ("mpirun", "orted", "prted", "prterun", "rsync", "c++", "partita")
 LIBRARIES = "mpi open-pal pmix dnnl jpeg png16 zip gomp stdc++".split()
 
 

@@ -3,6 +3,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Connection.cpp
   Datasets.cpp
   Dependencies.cpp
+  DetachedProcess.cpp
   DetectedMachine.cpp
   Flags.cpp
   Gpus.cpp
@@ -10,6 +11,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Libraries.cpp
   LocalLauncher.cpp
   Mirror.cpp
+  MpiJob.cpp
   MpiLauncher.cpp
   Network.cpp
   OpenMpi.cpp
@@ -21,6 +23,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   RunResult.cpp
   RunStart.cpp
   Shipping.cpp
+  SshMaster.cpp
   Staging.cpp
   Survey.cpp
   Training.cpp

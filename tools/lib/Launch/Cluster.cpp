@@ -63,8 +63,9 @@ Cluster::Cluster(HostList given, const RemoteOptions &options,
     provide(member);
   probed =
       probe(llvm::to_vector(llvm::make_pointer_range(members)), measuresLinks);
-  for (const HostSlots &host : hosts)
-    tryMpi(host);
+  HostList ordered = headFirst();
+  for (const HostSlots &host : llvm::drop_begin(ordered, ordered.size() > 1))
+    tryMpi(ordered.front(), host);
 }
 
 Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures) const {
@@ -96,6 +97,7 @@ Member Cluster::logIn(const HostSlots &host) {
                 "--hosts");
   }
   Connection &connection = *member.connection;
+  connection.onTimeout = [this] { waitOutOutage(); };
   HostFacts &facts = member.facts = HostFacts::of(connection, asksGpus);
   if (connection.isLocal)
     return member;
@@ -122,6 +124,8 @@ void Cluster::provide(Member &member) {
     return;
   ship(*dependencies, *member.connection,
        /*needsGlibc=*/member.facts.glibc < launcher.glibc, options);
+  if (member.providedFiles == 0)
+    member.connection->push({helperPath(kLoopbackLibrary)}, ".");
   member.providedFiles = dependencies->files().size();
 }
 
@@ -159,38 +163,6 @@ void Cluster::prepareStart(const HostSlots &host, const std::string &program,
   connection.run("printf %s " + shellQuote(script) + " > start");
 }
 
-/// This word stands for the daemon in the command that mpirun has for a host.
-static const std::string kDaemon = "partita-daemon";
-
-/// mpirun logs in through this script. It drops what mpirun puts around the
-/// daemon's command, which assumes the same installation everywhere.
-void Cluster::writeLoginScript(const HostList &placement,
-                               bool namesInterfaces) {
-  std::string script = "host=$1; shift; words=$*; words=${words#*" + kDaemon +
-                       " }; words=${words% )*}\ncd " +
-                       shellQuote(fs::current_path()) + "\ncase $host in\n";
-  for (const HostSlots &host : placement) {
-    const Connection &connection = connectionTo(host);
-    if (connection.isLocal)
-      continue;
-    // The last value of a parameter counts.
-    std::string arguments = " \"$@\"";
-    if (namesInterfaces)
-      for (const std::string &word :
-           mpi.option(OpenMpi::daemonInterfaces,
-                      llvm::join(memberOf(host).interfaces, ",")))
-        arguments += " " + shellQuote(word);
-    Words command = connection.login(
-        "exec sh " + shellQuote(joinPath(connection.directory, kRunner)) + " " +
-        fs::path(mpi.daemon).filename().string() + arguments);
-    script += shellQuote(host.name) + ") exec";
-    for (const std::string &word : command)
-      script += " " + shellQuote(word);
-    script += "\" sh $words\";;\n";
-  }
-  writeFile(run.scripts() + "/login", script + "esac\nexit 255\n");
-}
-
 HostList Cluster::remaining() const {
   HostList list = hosts;
   llvm::erase_if(
@@ -198,57 +170,28 @@ HostList Cluster::remaining() const {
   return list;
 }
 
-Words Cluster::mpirun(
-    const HostList &placement, const std::string &script,
-    const std::function<Words(const HostSlots &)> &variablesOf) {
-  // mpirun splits the login command at spaces, so it gets a relative path. If
-  // it were itself called by its path, it would impose that on all ranks.
-  Words command = {"sh",
-                   "-c",
-                   "cd \"$0\" && PATH=$1:$PATH && shift && exec mpirun \"$@\"",
-                   run.scripts(),
-                   fs::path(mpi.mpirun).parent_path(),
-                   "--allow-run-as-root",
-                   "--oversubscribe",
-                   "--bind-to",
-                   "none"};
-  auto set = [&](OpenMpi::Parameter parameter, const std::string &value) {
-    llvm::append_range(command, mpi.option(parameter, value));
-  };
-  set(OpenMpi::loginCommand, "sh ./login");
-  set(OpenMpi::daemonCommand, kDaemon);
-  // Without tree spawn, only this host needs to log in to others.
-  set(OpenMpi::noTreeSpawn, "1");
-  set(OpenMpi::keepHostNames, "1");
-  // One list serves all daemons of Open MPI 4, which ignore the names that they
-  // lack. Those of Open MPI 5 crash on them, so each gets its own.
-  std::set<std::string> interfaces = probed.ownInterfaces;
-  bool isChosen = launcher.configuresMpi ||
-                  std::getenv("OMPI_MCA_oob_tcp_if_include") ||
-                  std::getenv("OMPI_MCA_oob_tcp_if_exclude");
+HostList Cluster::headFirst() {
+  HostList list = remaining();
+  std::stable_partition(
+      list.begin(), list.end(),
+      [this](const HostSlots &host) { return connectionTo(host).isLocal; });
+  return list;
+}
+
+std::unique_ptr<MpiJob>
+Cluster::start(const HostList &placement, const std::string &script,
+               const ProcessOptions &how,
+               const std::function<Words(const HostSlots &)> &variablesOf) {
+  std::vector<MpiJob::Part> parts;
   for (const HostSlots &host : placement) {
-    const Member &member = memberOf(host);
-    if (!mpi.hasPrrte || connectionTo(host).isLocal)
-      interfaces.insert(member.interfaces.begin(), member.interfaces.end());
-    isChosen |= member.facts.configuresMpi || member.interfaces.empty();
+    Words command = variablesOf ? variablesOf(host) : Words();
+    if (!command.empty())
+      command.insert(command.begin(), "/usr/bin/env");
+    llvm::append_values(command, "/bin/sh",
+                        joinPath(connectionTo(host).directory, script));
+    parts.push_back({&memberOf(host), host.slots, command});
   }
-  writeLoginScript(placement, !isChosen && mpi.hasPrrte);
-  if (!isChosen && !interfaces.empty())
-    set(OpenMpi::daemonInterfaces, llvm::join(interfaces, ","));
-  for (const HostSlots &host : placement) {
-    command.insert(command.end(), {"-np", std::to_string(host.slots), "--host",
-                                   printHosts({host}), "--wdir", "/"});
-    if (Words variables = variablesOf ? variablesOf(host) : Words();
-        !variables.empty()) {
-      command.emplace_back("/usr/bin/env");
-      llvm::append_range(command, variables);
-    }
-    command.insert(
-        command.end(),
-        {"/bin/sh", joinPath(connectionTo(host).directory, script), ":"});
-  }
-  command.pop_back();
-  return command;
+  return std::make_unique<MpiJob>(mpi, parts, how);
 }
 
 std::string Cluster::chooseInterfaces(const HostSlots &host) {
@@ -267,56 +210,124 @@ std::string Cluster::chooseInterfaces(const HostSlots &host) {
 }
 
 /// MPI may use another network than ssh.
-void Cluster::tryMpi(const HostSlots &host) {
-  if (connectionTo(host).isLocal)
+void Cluster::tryMpi(const HostSlots &head, const HostSlots &host) {
+  if (connectionTo(head).isLocal && connectionTo(host).isLocal)
     return;
-  HostSlots one = host;
-  one.slots = 1;
+  HostList both = {{head.name, /*slots=*/1, head.node}};
+  if (host.node != head.node)
+    both.push_back({host.name, /*slots=*/1, host.node});
   // Open MPI 5 hangs now and then with a healthy host, so one failure proves
   // nothing. The first wait is short, so that a lost host costs little more.
   std::string output;
   for (double seconds : {options.timeout / 4, options.timeout}) {
-    Process trial(mpirun({one}, "/dev/null"), {/*captures=*/true});
-    if (trial.waitAtMost(seconds, meanwhile) == kSuccess)
+    std::unique_ptr<MpiJob> trial =
+        start(both, "/dev/null", {/*captures=*/true});
+    if (trial->waitAtMost(seconds, meanwhile) == kSuccess)
       return;
-    output = trial.output;
+    output = trial->output;
   }
-  throw Error("mpirun cannot start a process on host " + host.name +
-              "; this host must accept its TCP "
-              "connections on ports 1024 to 65535" +
-              (output.empty() ? "" : ":\n") + output);
+  throw Error(
+      "mpirun cannot start a process on host " + host.name +
+      (both.size() > 1
+           ? "; host " + head.name +
+                 " must accept its TCP connections on ports 1024 to 65535"
+           : "") +
+      (output.empty() ? "" : ":\n") + output);
+}
+
+void Cluster::waitOutOutage() {
+  // Several heartbeats of a host that is well arrive in this time.
+  constexpr double kDoubtSeconds = 3;
+  if (!waitsOutOutages)
+    return;
+  auto hearsAny = [this] {
+    return llvm::count_if(members, [](Member &each) {
+             return each.connection->listen();
+           }) > 0;
+  };
+  // The heartbeats that are here already may be old.
+  hearsAny();
+  auto connections = [this] {
+    int count = 0;
+    for (Member &member : members)
+      count += member.connection->connections();
+    return count;
+  };
+  int before = connections();
+  bool isOffline = false;
+  for (auto start = std::chrono::steady_clock::now(); !hearsAny();
+       sleepBriefly()) {
+    throwIfInterrupted();
+    if (secondsSince(start) > kDoubtSeconds && !std::exchange(isOffline, true))
+      options.say("waiting", "no host answers; if only this one is offline, "
+                             "the job goes on without it");
+  }
+  // A host that has had to connect again shows an outage that is just over.
+  if (isOffline || connections() != before)
+    for (Member &member : members)
+      member.connection->forgiveSilence();
+}
+
+std::string Cluster::drop(const HostSlots &host, const std::string &reason) {
+  Absence &absence = absences[host.node];
+  absence = {true, 2 * absence.waitSeconds, std::chrono::steady_clock::now(),
+             nullptr};
+  return "going on without " + host.name + ": " + reason;
 }
 
 Words Cluster::dropLostHosts() {
+  using Faults = std::vector<std::pair<HostSlots, std::string>>;
+  auto faultsOf = [this](llvm::function_ref<void(const HostSlots &)> trial) {
+    Faults faults;
+    for (const HostSlots &host : remaining())
+      try {
+        trial(host);
+      } catch (const Error &error) {
+        faults.emplace_back(host, error.what());
+      }
+    return faults;
+  };
   Words warnings;
-  for (const HostSlots &host : remaining())
-    try {
-      connectionTo(host).killRanks();
-      tryMpi(host);
-    } catch (const Error &error) {
-      warnings.push_back("going on without " + host.name + ": " + error.what());
-      Absence &absence = absences[host.node];
-      absence = {true, 2 * absence.waitSeconds,
-                 std::chrono::steady_clock::now(), nullptr};
-    }
+  for (const auto &[host, reason] : faultsOf(
+           [this](const HostSlots &host) { connectionTo(host).killRanks(); }))
+    warnings.push_back(drop(host, reason));
+  // A head that reaches few others may itself be the one that is cut off.
+  std::optional<Faults> fewest;
+  for (const HostSlots &head : headFirst()) {
+    Faults faults =
+        faultsOf([&](const HostSlots &host) { tryMpi(head, host); });
+    if (!fewest || faults.size() < fewest->size())
+      fewest = faults;
+    if (2 * faults.size() <= remaining().size())
+      break;
+  }
+  for (const auto &[host, reason] : fewest.value_or(Faults()))
+    warnings.push_back(drop(host, reason));
   return warnings;
 }
 
 bool Cluster::tryToReturn(const HostSlots &host) {
+  Absence &absence = absences[host.node];
   try {
     Member member = logIn(host);
+    checkFitness(*member.connection);
     provide(member);
     member.connection->killRanks();
     std::vector<Member *> all = {&member};
-    for (const HostSlots &other : remaining())
+    HostList others = headFirst();
+    for (const HostSlots &other : others)
       all.push_back(&memberOf(other));
     probe(all, /*measures=*/false);
     memberOf(host) = std::move(member);
-    tryMpi(host);
-    return true;
-  } catch (const Error &) {
+    tryMpi(others.empty() ? host : others.front(), host);
+  } catch (const Error &error) {
+    if (std::exchange(absence.obstacle, error.what()) != error.what())
+      options.say("note", host.name + " stays out of the run: " + error.what());
     return false;
   }
+  absence.isLost = false;
+  absence.hasReturned = true;
+  return true;
 }
 
 std::optional<std::string> Cluster::takeBackLostHost() {
@@ -327,15 +338,14 @@ std::optional<std::string> Cluster::takeBackLostHost() {
       continue;
     if (!absence.login)
       absence.login = std::make_unique<Process>(
-          connectionTo(host).login("true"), ProcessOptions{/*captures=*/true});
+          connectionTo(host).login("true", /*isShared=*/false),
+          ProcessOptions{/*captures=*/true});
     std::optional<int> code = absence.login->poll();
     if (!code && waited < absence.waitSeconds + options.timeout)
       continue;
     absence.login.reset();
-    if (code == kSuccess && tryToReturn(host)) {
-      absence.isLost = false;
+    if (code == kSuccess && tryToReturn(host))
       return host.name;
-    }
     // A login is cheap, but the trials that follow it hold up the supervision.
     absence.waitSeconds *= code == kSuccess ? 2 : 1;
     absence.since = std::chrono::steady_clock::now();

@@ -9,7 +9,7 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_CLUSTER_H
 
 #include "tools/lib/Launch/Dependencies.h"
-#include "tools/lib/Launch/Network.h"
+#include "tools/lib/Launch/MpiJob.h"
 
 namespace partita::launch {
 
@@ -31,11 +31,12 @@ public:
   }
   const Network &network() const { return probed; }
 
-  /// Returns the command that runs a script in each slot. The script is given
-  /// by its path from the working directory, and `variablesOf` by "NAME=VALUE".
-  Words
-  mpirun(const HostList &placement, const std::string &script,
-         const std::function<Words(const HostSlots &)> &variablesOf = nullptr);
+  /// Runs a script in each slot. The script is given by its path from the
+  /// working directory, and `variablesOf` by "NAME=VALUE".
+  std::unique_ptr<MpiJob>
+  start(const HostList &placement, const std::string &script,
+        const ProcessOptions &how = {},
+        const std::function<Words(const HostSlots &)> &variablesOf = nullptr);
   /// Ships the libraries of `program` if the host lacks them, and writes the
   /// script "start", which runs the program's copy in the working directory.
   void prepareStart(const HostSlots &host, const std::string &program,
@@ -45,6 +46,16 @@ public:
 
   /// Sets aside the hosts that no longer work, and returns a warning for each.
   Words dropLostHosts();
+  /// Sets aside one host, and returns the warning.
+  std::string drop(const HostSlots &host, const std::string &reason);
+  bool isLost(const HostSlots &host) const {
+    return absences[host.node].isLost;
+  }
+  bool hasReturned(const HostSlots &host) const {
+    return absences[host.node].hasReturned;
+  }
+  /// Takes back a lost host if it works again, which may take long to find out.
+  bool tryToReturn(const HostSlots &host);
   /// Returns a lost host that works again, and counts it as remaining. A call
   /// returns at once unless such a host has answered a login.
   std::optional<std::string> takeBackLostHost();
@@ -52,6 +63,11 @@ public:
   /// Removes the working directories, and returns a warning for each that
   /// stays.
   Words cleanUp();
+
+  /// Throws an `Error` if a host that returns lacks what the run needs.
+  std::function<void(Connection &)> checkFitness = [](Connection &) {};
+  /// If no host answers, this one may be offline. With this, none is lost then.
+  bool waitsOutOutages = false;
 
 private:
   struct Absence {
@@ -61,6 +77,9 @@ private:
     double waitSeconds = 2;
     std::chrono::steady_clock::time_point since;
     std::unique_ptr<Process> login;
+    /// The user has been told of this reason against a return.
+    std::string obstacle = {};
+    bool hasReturned = false;
   };
 
   Network probe(llvm::ArrayRef<Member *> some, bool measures) const;
@@ -69,9 +88,11 @@ private:
   /// Returns shell commands that choose the network of a rank, unless the user
   /// has done so.
   std::string chooseInterfaces(const HostSlots &host);
-  void writeLoginScript(const HostList &placement, bool namesInterfaces);
-  void tryMpi(const HostSlots &host);
-  bool tryToReturn(const HostSlots &host);
+  /// Throws an `Error` unless one job can span both, which may be the same.
+  void tryMpi(const HostSlots &head, const HostSlots &host);
+  /// Returns the remaining hosts, of which the first would run mpirun.
+  HostList headFirst();
+  void waitOutOutage();
 
   HostList hosts;
   const RemoteOptions &options;

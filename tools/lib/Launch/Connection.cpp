@@ -9,8 +9,10 @@
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
 #include "runtime/text/Quantity.h"
+#include "tools/lib/Launch/DetachedProcess.h"
 #include "tools/lib/Launch/OpenMpi.h"
 #include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/SaveAndRestore.h"
 #include "llvm/Support/xxhash.h"
 #include <arpa/inet.h>
 #include <filesystem>
@@ -20,8 +22,12 @@
 
 namespace partita::launch {
 
-/// Begins our lines among those of ssh and login scripts.
-static const std::string kReply = "partita-reply:";
+namespace {
+/// A command has failed with its connection, but the host answers again.
+struct ConnectionBroken : Error {
+  using Error::Error;
+};
+} // namespace
 
 static std::string ownHostName() {
   char name[256] = {};
@@ -67,7 +73,15 @@ Connection::Connection(std::string host, const RemoteOptions &options,
                        const RunDirectory &run, std::function<void()> meanwhile)
     : name(std::move(host)), isLocal(isThisHost(name)), directory("."),
       options(options), sourceFile(run.scripts() + "/source"),
-      meanwhile(std::move(meanwhile)), heard(std::chrono::steady_clock::now()) {
+      meanwhile(std::move(meanwhile)), ssh(isLocal ? "" : options.ssh, name),
+      heard(std::chrono::steady_clock::now()) {
+  for (connect(); ssh.isConnecting(); sleepBriefly()) {
+    this->meanwhile();
+    if (!isAlive())
+      throw HostLost("host " + name + " does not answer");
+  }
+  if (std::optional<std::string> said = ssh.failure())
+    throw Error("host " + name + ": ssh failed: " + *said);
   std::string root = options.directory.empty()
                          ? "\"${XDG_CACHE_HOME:-$HOME/.cache}\"/partita/runs"
                          : shellQuote(options.directory);
@@ -84,6 +98,8 @@ Connection::Connection(std::string host, const RemoteOptions &options,
     throw Error("host " + name + ": '" + options.ssh +
                 "' did not run a command there");
   heard = std::chrono::steady_clock::now();
+  numConnections = 1;
+  attempts = 0;
   startHeartbeat();
 }
 
@@ -91,12 +107,10 @@ Words Connection::shell(const std::string &script) const {
   return login("cd " + shellQuote(directory) + " || exit; " + script);
 }
 
-Words Connection::login(const std::string &script) const {
+Words Connection::login(const std::string &script, bool isShared) const {
   if (isLocal)
     return {"sh", "-c", script};
-  llvm::SmallVector<llvm::StringRef> ssh;
-  llvm::SplitString(options.ssh, ssh);
-  Words command(ssh.begin(), ssh.end());
+  Words command = ssh.command(isShared);
   command.insert(command.end(), {name, "sh -c " + shellQuote(script)});
   return command;
 }
@@ -109,14 +123,39 @@ Words Connection::rsync(const std::string &remote, Words arguments) const {
   arguments.insert(arguments.begin(),
                    {requireTool("rsync", "rsync"), "--recursive", "--times",
                     "--omit-dir-times", "--copy-links", "--modify-window=-1",
-                    "--rsh=" + options.ssh, "--rsync-path=" + server});
+                    "--rsh=" + llvm::join(ssh.command(), " "),
+                    "--rsync-path=" + server});
   return arguments;
 }
 
+void Connection::resuming(const std::function<void()> &work) {
+  // A command may itself be what breaks the connection.
+  constexpr int kMostBreaks = 100;
+  if (isResuming)
+    return work();
+  llvm::SaveAndRestore outermost(isResuming, true);
+  for (int breaks = 0;; ++breaks)
+    try {
+      return work();
+    } catch (const ConnectionBroken &) {
+      if (breaks == kMostBreaks)
+        throw;
+    }
+}
+
 std::string Connection::complete(const Words &command) {
+  std::string output;
+  resuming([&] { output = tryOnce(command); });
+  return output;
+}
+
+std::string Connection::tryOnce(const Words &command) {
   // rsync's code for files that were renamed or removed while it ran.
   constexpr int kVanished = 24;
   auto lost = [&] { return HostLost("host " + name + " does not answer"); };
+  if (numConnections > 0 && attempts > 0 && !answers())
+    throw lost();
+  int connection = numConnections;
   Process process(command, {/*captures=*/true});
   int code = process.wait([&] {
     meanwhile();
@@ -126,8 +165,11 @@ std::string Connection::complete(const Words &command) {
   std::string program = std::filesystem::path(command.front()).filename();
   if (code == 0 || (code == kVanished && program == "rsync"))
     return process.output;
-  if (heartbeat && !answers())
+  if (numConnections > 0 && !answers())
     throw lost();
+  if (numConnections != connection)
+    throw ConnectionBroken("the connection to host " + name +
+                           " keeps breaking");
   throw Error("host " + name + ": " + program + " failed with exit code " +
               std::to_string(code) + ": " +
               llvm::StringRef(process.output).trim().take_back(2000).str());
@@ -182,8 +224,8 @@ void Connection::push(const Words &local, const std::string &remote,
 
 void Connection::pull(const std::string &remote, const std::string &local,
                       Words flags) {
-  flags.insert(flags.end(),
-               {"--fsync", "--keep-dirlinks", name + ":./", local + "/"});
+  flags.insert(flags.end(), {"--fsync", "--partial-dir=.partial",
+                             "--keep-dirlinks", name + ":./", local + "/"});
   complete(rsync(remote, flags));
 }
 
@@ -216,38 +258,67 @@ static std::string forEachRank(const std::string &action) {
 }
 
 void Connection::killRanks() {
-  run(forEachRank("&& kill -9 $pid") + "; rm -f pids");
+  run(forEachRank("&& kill -9 $pid") + "; rm -f pids; " +
+      DetachedProcess::killingAll());
+}
+
+void Connection::connect() {
+  connected = std::chrono::steady_clock::now();
+  ++attempts;
+  heartbeat.reset();
+  ssh.connect();
 }
 
 void Connection::startHeartbeat() {
-  connected = std::chrono::steady_clock::now();
   std::string ended = "$(" + forEachRank("|| echo ended") + ")";
-  heartbeat.emplace(shell("while echo " + kReply + " " + kRemoteCheckpoints +
-                          "/step-* " + kRemoteCallbacks + "/request-* , " +
-                          ended + "; do sleep 0.5; done"),
+  // A container may come back with an empty disk.
+  heartbeat.emplace(login("cd " + shellQuote(directory) +
+                          " || cd /; while echo " + kReply + " " +
+                          kRemoteCheckpoints + "/step-* " + kRemoteCallbacks +
+                          "/request-* , " + ended + "; do sleep 0.5; done"),
                     ProcessOptions{/*captures=*/true});
+}
+
+bool Connection::listen() {
+  // `ufw limit` blocks a client for as long as it tries six times in 30
+  // seconds.
+  constexpr double kLongestPause = 7;
+  if (numConnections == 0)
+    return false;
+  if (!heartbeat && !ssh.isConnecting() && !ssh.failure())
+    startHeartbeat();
+  bool hasEnded = ssh.failure() || (heartbeat && heartbeat->poll());
+  std::string beat;
+  if (heartbeat) {
+    std::string &output = heartbeat->output;
+    size_t end = output.rfind('\n') + 1;
+    beat = lastReply(output.substr(0, end));
+    output.erase(0, end);
+  }
+  if (!beat.empty()) {
+    auto [names, ended] = llvm::StringRef(beat).split(',');
+    listing = names;
+    rankHasEnded = ended.contains("ended");
+    heard = connected = std::chrono::steady_clock::now();
+    numConnections += std::exchange(attempts, 0) > 0;
+  }
+  // A broken or stalled connection is not yet a lost host.
+  double pause = std::min(std::ldexp(1, attempts), kLongestPause);
+  if (secondsSince(connected) > (hasEnded ? pause : options.timeout / 2))
+    connect();
+  return !beat.empty();
 }
 
 bool Connection::isAlive() {
   if (isLost)
     return false;
-  if (heartbeat) {
-    bool hasEnded = heartbeat->poll().has_value();
-    std::string &output = heartbeat->output;
-    size_t end = output.rfind('\n') + 1;
-    if (std::string beat = lastReply(output.substr(0, end)); !beat.empty()) {
-      auto [names, ended] = llvm::StringRef(beat).split(',');
-      listing = names;
-      rankHasEnded = ended.contains("ended");
-      heard = std::chrono::steady_clock::now();
-    }
-    output.erase(0, end);
-    // A broken or stalled connection is not yet a lost host.
-    if (secondsSince(std::max(connected, heard)) >
-        (hasEnded ? 1 : options.timeout / 2))
-      startHeartbeat();
-  }
-  isLost = !isLocal && secondsSince(heard) > options.timeout;
+  listen();
+  auto isLate = [this] {
+    return !isLocal && secondsSince(heard) > options.timeout;
+  };
+  if (isLate())
+    onTimeout();
+  isLost = isLate();
   return !isLost;
 }
 
@@ -256,7 +327,7 @@ bool Connection::answers() {
   if (!isAlive() || isLocal)
     return isLocal;
   for (auto before = heard; isAlive(); sleepBriefly()) {
-    if (heard != before)
+    if (heard != before && attempts == 0)
       return true;
     meanwhile();
   }

@@ -9,8 +9,8 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_CONNECTION_H
 
 #include "partita/types.h"
-#include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/RunDirectory.h"
+#include "tools/lib/Launch/SshMaster.h"
 #include "tools/lib/Launch/Training.h"
 #include <chrono>
 
@@ -23,7 +23,8 @@ struct HostLost : Error {
 
 /// A host, reached by ssh and rsync unless it is this one. It sends heartbeats,
 /// so an operation may take any time and still ends if the host vanishes.
-/// Operations throw `Error`.
+/// Operations throw `Error`. They are repeated after a broken connection, so
+/// scripts must bear that.
 class Connection {
 public:
   /// Creates the working directory. `meanwhile` is called during every wait.
@@ -38,7 +39,11 @@ public:
   /// what the script `source` prints on this host, which may be long.
   Words askLines(const std::string &script, const std::string &source = "");
   /// Returns the command that runs a script on the host, in any directory.
-  Words login(const std::string &script) const;
+  /// Unless it `isShared`, it does not need this object's connection.
+  Words login(const std::string &script, bool isShared = true) const;
+  /// Repeats all of `work`, rather than one operation, after a broken
+  /// connection.
+  void resuming(const std::function<void()> &work);
   /// Refuses a disk without room for `bytes` of `what`. Earlier `copies` in the
   /// working directory count as room.
   void requireRoom(double bytes, const std::string &what,
@@ -52,6 +57,13 @@ public:
   /// Whether the host has the same content at the same absolute path.
   bool hasSame(const std::string &path, const Words &flags);
 
+  /// Returns true if a new heartbeat has come. Connects again if none does.
+  bool listen();
+  /// Returns how many connections have brought a heartbeat.
+  int connections() const { return numConnections; }
+  bool isConnected() const { return attempts == 0 && !isLost; }
+  /// Lets the timeout begin anew.
+  void forgiveSilence() { heard = std::chrono::steady_clock::now(); }
   /// Reads heartbeats. False from the moment that none came for the timeout.
   bool isAlive();
   /// Waits for a new heartbeat, or until the host is lost.
@@ -63,6 +75,7 @@ public:
   /// Ranks append their process ids to the file "pids" in the working
   /// directory.
   bool hasEndedRank() const { return rankHasEnded; }
+  /// Kills them, and what is left of any DetachedProcess.
   void killRanks();
 
   const std::string name;
@@ -71,27 +84,43 @@ public:
   std::string directory;
   /// Whether the inputs of the run have been put there.
   bool hasInputs = false;
+  /// This is called before the host counts as lost, and may forgive its
+  /// silence.
+  std::function<void()> onTimeout = [] {};
 
 private:
   Words shell(const std::string &script) const;
   Words rsync(const std::string &remote, Words arguments) const;
   std::string complete(const Words &command);
+  std::string tryOnce(const Words &command);
+  void connect();
   void startHeartbeat();
 
   const RemoteOptions &options;
   std::string sourceFile;
   std::function<void()> meanwhile;
+  SshMaster ssh;
   std::optional<Process> heartbeat;
+  /// The second counts the connections that were begun since the last
+  /// heartbeat.
+  int numConnections = 0, attempts = 0;
+  bool isResuming = false;
   std::chrono::steady_clock::time_point connected, heard;
   std::string listing;
   bool isLost = false, rankHasEnded = false;
 };
 
+/// Begins our lines among those of ssh and login scripts.
+inline const std::string kReply = "partita-reply:";
+
+/// With this flag of rsync, a large copy keeps what has arrived before a break.
+constexpr char kKeepPartial[] = "--inplace";
+
 /// Returns the IPv4 address of a name, or "".
 std::string addressOf(const std::string &name);
 
-/// This script in the working directory of another host runs rsync, Open MPI's
-/// daemon or a program there, with the libraries that were shipped for them.
+/// This script in the working directory of another host runs rsync, Open MPI or
+/// a program there, with the libraries that were shipped for them.
 constexpr char kRunner[] = "run";
 
 /// Where rank 0 writes checkpoints, in the working directory of its host.

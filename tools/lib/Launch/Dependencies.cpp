@@ -42,8 +42,12 @@ static std::string outputOf(Words command, const Words &files) {
 Dependencies::Dependencies(const OpenMpi &mpi) {
   Words binaries = addMatching("openmpi/", mpi.plugins, "mca_", ".so");
   addMatching("share/", mpi.messages, "help-", ".txt");
+  if (mpi.hasPrrte)
+    addMatching("prte/", fs::path(mpi.messages).parent_path() / "prte", "help-",
+                ".txt");
   addMatching("etc/", mpi.settings, "openmpi-mca-params", ".conf");
-  for (const std::string &tool : {mpi.daemon, requireTool("rsync", "rsync")}) {
+  for (const std::string &tool :
+       {mpi.starter, mpi.daemon, requireTool("rsync", "rsync")}) {
     found["bin/" + fs::path(tool).filename().string()] = {tool};
     binaries.push_back(tool);
   }

@@ -22,12 +22,13 @@ public:
     uint64_t bytes = 0;
   };
 
-  /// Starts with rsync, and with the daemon and plugins of Open MPI.
+  /// Starts with rsync, and with the programs and plugins of Open MPI.
   explicit Dependencies(const OpenMpi &mpi);
   void addLibrariesOf(const std::string &program);
 
   /// The keys are paths in a host's working directory, below kShipped. They
-  /// begin with bin, lib, glibc, or openmpi, pmix, share and etc for Open MPI.
+  /// begin with bin, lib, glibc, or openmpi, pmix, prte, share and etc for Open
+  /// MPI.
   const std::map<std::string, File> &files() const { return found; }
   /// The dynamic loader of this host has this path.
   const std::string &loader() const { return loaderPath; }

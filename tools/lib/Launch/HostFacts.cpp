@@ -9,9 +9,7 @@
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Launch/Connection.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
-#include <filesystem>
 
 namespace partita::launch {
 
@@ -124,13 +122,7 @@ HostFacts readFacts(const Words &lines) {
 }
 
 /// Returns the path of partita-gpus as a word of a script.
-std::string gpuHelper() {
-  static int anchor;
-  std::filesystem::path self =
-      llvm::sys::fs::getMainExecutable(nullptr, &anchor);
-  return shellQuote(self.parent_path().parent_path() /
-                    "libexec/partita/partita-gpus");
-}
+std::string gpuHelper() { return shellQuote(helperPath("partita-gpus")); }
 
 } // namespace
 

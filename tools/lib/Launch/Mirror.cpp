@@ -42,8 +42,9 @@ void Mirror::begin(Flags &flags) {
     flags.set({output.flag.name, output.argument});
   }
   host.run(script);
-  host.push({checkpoints + "/"}, kRemoteCheckpoints,
-            {"--delete", "--include=/step-*[0-9]/***", "--exclude=*"});
+  host.push(
+      {checkpoints + "/"}, kRemoteCheckpoints,
+      {"--delete", kKeepPartial, "--include=/step-*[0-9]/***", "--exclude=*"});
   for (const Output &output : outputs)
     if (output.flag.name == "--metrics" && fileExists(output.flag.value))
       host.push({output.flag.value}, output.remote);

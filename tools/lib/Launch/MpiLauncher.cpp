@@ -76,6 +76,11 @@ private:
       training.warn(warning);
   }
 
+  /// Prepares each host. One that has returned and fails at this is left out
+  /// again.
+  void forEachHost(const HostList &placement,
+                   llvm::function_ref<void(const HostSlots &)> prepare);
+  Ending runJob(const HostList &placement, Flags flags);
   /// Copies the program and starts it once, which finds missing or unlike
   /// libraries before anything large is copied.
   void tryProgram(const HostList &placement);
@@ -85,7 +90,7 @@ private:
 
   const Training &training;
   const RunDirectory &directory;
-  std::optional<Process> job;
+  std::unique_ptr<MpiJob> job;
   std::chrono::steady_clock::time_point signalled;
   /// The job is being stopped for this host, unless it is "".
   std::string returnedHost;
@@ -100,6 +105,15 @@ MpiLauncher::MpiLauncher(const Training &training, const RunDirectory &run)
           /*measuresLinks=*/!training.pipeline.machine, [this] { meanwhile(); },
           training.programFlags),
       staging(training, run, withAbsolutePaths(training.programFlags)) {
+  cluster.waitsOutOutages = training.maxRestarts > 0;
+  cluster.checkFitness = [this](Connection &host) {
+    staging.checkInputs(host);
+  };
+  if (const auto &exposed = cluster.network().publicAddresses; !exposed.empty())
+    training.warn("ranks will listen on public addresses (" +
+                  llvm::join(exposed, ", ") +
+                  ") without encryption or authentication; let a firewall "
+                  "admit only the other hosts, or use a VPN");
   // What a launcher that was killed has left.
   for (const HostSlots &host : training.hosts) {
     connectionTo(host).killRanks();
@@ -118,15 +132,29 @@ std::vector<DetectedHost> MpiLauncher::detectedHosts() {
   return all;
 }
 
+void MpiLauncher::forEachHost(
+    const HostList &placement,
+    llvm::function_ref<void(const HostSlots &)> prepare) {
+  for (const HostSlots &host : placement)
+    try {
+      prepare(host);
+    } catch (const Error &error) {
+      if (!cluster.hasReturned(host))
+        throw;
+      training.warn(cluster.drop(host, error.what()));
+      throw HostLost(error.what());
+    }
+}
+
 void MpiLauncher::tryProgram(const HostList &placement) {
   std::vector<HostLibraries> libraries;
-  for (const HostSlots &host : placement) {
+  forEachHost(placement, [&](const HostSlots &host) {
     staging.copyProgram(connectionTo(host));
     cluster.prepareStart(host, directory.program(), {});
     libraries.push_back(
         {host.name, connectionTo(host).ask(
                         "sh ./start --libraries && rm -f pids memory")});
-  }
+  });
   warn(compareLibraries(libraries));
 }
 
@@ -145,6 +173,7 @@ Words MpiLauncher::gpuVariablesOf(const HostSlots &host) {
 void MpiLauncher::meanwhile() {
   if (!job)
     return throwIfInterrupted();
+  job->poll();
   // mpirun kills the ranks soon after SIGTERM, but only forwards SIGUSR1. It is
   // repeated because ranks that have yet to start would miss it.
   if ((SignalWatch::pending() || !returnedHost.empty()) &&
@@ -156,11 +185,10 @@ void MpiLauncher::meanwhile() {
 
 int MpiLauncher::supervise(const HostList &placement,
                            std::optional<Mirror> &mirror) {
-  Process &process = job.emplace(
-      cluster.mpirun(
-          placement, "start",
-          [this](const HostSlots &host) { return gpuVariablesOf(host); }),
-      ProcessOptions{/*captures=*/false, SIGTERM, directory.lock()});
+  job = cluster.start(
+      placement, "start", {/*captures=*/false, SIGTERM, directory.lock()},
+      [this](const HostSlots &host) { return gpuVariablesOf(host); });
+  MpiJob &process = *job;
   auto isAlive = [&](const HostSlots &host) {
     return connectionTo(host).isAlive();
   };
@@ -198,6 +226,16 @@ int MpiLauncher::supervise(const HostList &placement,
 
 Ending MpiLauncher::run(const HostList &placement, const plan::Plan &,
                         Flags flags) {
+  Ending ending = runJob(placement, std::move(flags));
+  // The last host may have come back with an empty disk, or another in its
+  // place.
+  if (training.adapts && cluster.remaining().empty() && !SignalWatch::pending())
+    for (const HostSlots &host : training.hosts)
+      cluster.tryToReturn(host);
+  return ending;
+}
+
+Ending MpiLauncher::runJob(const HostList &placement, Flags flags) {
   auto endJob = llvm::make_scope_exit([&] { job.reset(); });
   flags = withAbsolutePaths(flags);
   returnedHost.clear();
@@ -205,11 +243,11 @@ Ending MpiLauncher::run(const HostList &placement, const plan::Plan &,
   fs::remove(directory.mirrorMark());
   try {
     tryProgram(placement);
-    for (const HostSlots &host : placement) {
+    forEachHost(placement, [&](const HostSlots &host) {
       staging.copyInputs(connectionTo(host), flags);
       staging.copyWeights(connectionTo(host), host);
       staging.linkSiteState(connectionTo(host), flags);
-    }
+    });
     staging.useCopies(flags);
     std::optional<Mirror> mirror;
     if (Connection &first = connectionTo(hostOfRankZero(placement));
@@ -224,8 +262,15 @@ Ending MpiLauncher::run(const HostList &placement, const plan::Plan &,
     ending.returnedHost = returnedHost;
     if (ending.exitCode != kSuccess)
       warn(cluster.dropLostHosts());
-    if (mirror)
-      mirror->finish();
+    try {
+      if (mirror)
+        mirror->finish();
+    } catch (const Error &) {
+      // A host that is left out may have lost its disk.
+      if (!cluster.isLost(hostOfRankZero(placement)))
+        throw;
+      fs::remove(training.programFlags.find("--status").value_or(""));
+    }
     // The mpirun of Open MPI 5 may exit with 0 when it has lost a daemon.
     if (std::optional<std::string> status =
             training.programFlags.find("--status");

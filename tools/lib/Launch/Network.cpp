@@ -8,9 +8,8 @@
 #include "tools/lib/Launch/Network.h"
 #include "runtime/io/File.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
-#include <filesystem>
+#include <arpa/inet.h>
 #include <random>
 
 namespace partita::launch {
@@ -20,14 +19,24 @@ using llvm::StringRef;
 namespace {
 
 std::string findProbe() {
-  static int anchor;
-  std::filesystem::path self =
-      llvm::sys::fs::getMainExecutable(nullptr, &anchor);
-  std::string probe =
-      self.parent_path().parent_path() / "libexec/partita/partita-probe";
+  std::string probe = helperPath("partita-probe");
   if (!fileExists(probe))
     throw Error("'" + probe + "' is missing; install Partita again");
   return probe;
+}
+
+bool isLauncher(const Member *host) { return host->connection->isLocal; }
+
+/// True unless the address is private, shared, link-local or that of loopback.
+bool isPublic(const std::string &address) {
+  constexpr std::pair<const char *, int> kClosed[] = {
+      {"10.0.0.0", 8},     {"100.64.0.0", 10}, {"127.0.0.0", 8},
+      {"169.254.0.0", 16}, {"172.16.0.0", 12}, {"192.168.0.0", 16}};
+  return llvm::none_of(kClosed, [&](auto block) {
+    return ntohl(inet_addr(address.c_str()) ^ inet_addr(block.first)) >>
+               (32 - block.second) ==
+           0;
+  });
 }
 
 /// The answer of partita-probe.
@@ -67,8 +76,6 @@ public:
 
   Network run(bool measures) {
     findAddresses();
-    if (hosts.size() < 2)
-      return network;
     for (Member *host : hosts)
       startServer(*host->connection);
     for (size_t from = 0; from < hosts.size(); ++from)
@@ -83,6 +90,7 @@ private:
 
   void findAddresses() {
     std::string own;
+    bool takesPart = llvm::any_of(hosts, isLauncher);
     for (Member *host : hosts) {
       const Connection &connection = *host->connection;
       // A name that only ssh knows has no address here.
@@ -94,6 +102,8 @@ private:
       if (address.empty())
         throw Error("host " + connection.name +
                     " has no IPv4 address here; give its address in --hosts");
+      if (!takesPart)
+        continue;
       Process route(Words{program, "route", address}, {/*captures=*/true});
       route.wait(throwIfInterrupted);
       Reply reply(route.output);
@@ -101,7 +111,6 @@ private:
         throw Error("this host has no route to host " + connection.name + " (" +
                     address + "): " + reply.reason() +
                     "; a login through a jump host is not enough for Open MPI");
-      network.ownInterfaces.insert(reply.word(0));
       own = reply.word(1);
     }
     // A host's own name often stands for its loopback interface.
@@ -150,11 +159,16 @@ private:
       if (reply.failed())
         throw Error(
             llvm::formatv("host {0} cannot connect to TCP port {1} of host {2} "
-                          "({3}): {4}; let the firewall of {2} accept TCP "
-                          "ports 1024 to 65535 from the other hosts",
+                          "({3}): {4}; a job on several hosts needs more than "
+                          "ssh between them. "
+                          "Let the firewall of {2} accept TCP ports 1024 to "
+                          "65535 from the other hosts, "
+                          "join them with a VPN, or train on one host",
                           host.name, servers[to].word(0), peer, addresses[to],
                           reply.reason()));
       hosts[from]->interfaces.insert(reply.word(0));
+      if (isPublic(reply.word(1)))
+        network.publicAddresses.insert(reply.word(1));
       if (reply.number(3) <= 0)
         continue;
       cost::AlphaBeta &link = network.links[std::minmax(host.name, peer)];
@@ -174,8 +188,7 @@ private:
 } // namespace
 
 Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures) {
-  if (llvm::all_of(hosts,
-                   [](Member *host) { return host->connection->isLocal; }))
+  if (hosts.size() < 2 || llvm::all_of(hosts, isLauncher))
     return {};
   return Probe(hosts).run(measures);
 }

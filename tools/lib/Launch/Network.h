@@ -26,8 +26,8 @@ struct Member {
 };
 
 struct Network {
-  /// The interfaces through which this host reaches the others.
-  std::set<std::string> ownInterfaces;
+  /// Hosts reach each other from these addresses of the internet.
+  std::set<std::string> publicAddresses;
   /// The key has the names of two hosts in ascending order. The value is the
   /// cost of the slower direction between them.
   std::map<std::pair<std::string, std::string>, cost::AlphaBeta> links;

@@ -20,7 +20,15 @@ std::string requireTool(const std::string &name, const std::string &package) {
   return path;
 }
 
-OpenMpi::OpenMpi() : mpirun(requireTool("mpirun", "openmpi-bin")) {
+/// Open MPI takes its prefix from its own path, and refuses that of /bin.
+static std::string outsideOfBin(const std::string &tool) {
+  return llvm::StringRef(tool).starts_with("/bin/") && fileExists("/usr" + tool)
+             ? "/usr" + tool
+             : tool;
+}
+
+OpenMpi::OpenMpi()
+    : mpirun(outsideOfBin(requireTool("mpirun", "openmpi-bin"))) {
   Process info(Words{"sh", "-c",
                      "\"$0\" --version && \"$0\" --parsable --path all",
                      requireTool("ompi_info", "openmpi-bin")},
@@ -35,9 +43,26 @@ OpenMpi::OpenMpi() : mpirun(requireTool("mpirun", "openmpi-bin")) {
                 info.output);
   hasPrrte = major >= 5;
   daemon = requireTool(hasPrrte ? "prted" : "orted", "openmpi-bin");
+  starter = outsideOfBin(
+      requireTool(hasPrrte ? "prterun" : "orterun", "openmpi-bin"));
   plugins = after("path:pkglibdir:");
   messages = after("path:pkgdatadir:");
   settings = after("path:sysconfdir:");
+}
+
+Words onLoopback(const Words &mpirun, const std::string &library) {
+  // LD_PRELOAD cannot hold a path with spaces, so it names a descriptor. The
+  // ranks share memory, and get the variable as it was.
+  constexpr char kScript[] = R"sh(
+export OMPI_MCA_pml="${OMPI_MCA_pml-ob1}" OMPI_MCA_btl="${OMPI_MCA_btl-self,vader}"
+export NCCL_SOCKET_IFNAME="${NCCL_SOCKET_IFNAME-=lo}"
+export OMPI_MCA_mca_base_env_list="LD_PRELOAD=${LD_PRELOAD:-:}${OMPI_MCA_mca_base_env_list:+;$OMPI_MCA_mca_base_env_list}"
+export LD_PRELOAD="$LD_PRELOAD:/proc/$$/fd/9"
+exec "$@" 9<"$0"
+)sh";
+  Words command = {"sh", "-c", kScript, library};
+  llvm::append_range(command, mpirun);
+  return command;
 }
 
 Words mpirunOnThisHost(int64_t processes) {
@@ -45,26 +70,15 @@ Words mpirunOnThisHost(int64_t processes) {
   if (mpirun.empty())
     return {};
   const std::string count = std::to_string(processes);
-  // Open MPI takes its prefix from its own path, and refuses that of /bin.
-  if (llvm::StringRef(mpirun).starts_with("/bin/") &&
-      fileExists("/usr" + mpirun))
-    mpirun.insert(0, "/usr");
-  // It insists on a login command, although it uses none here, and it would
-  // put its own folders first on the paths of the ranks.
-  return {"env",
-          "OMPI_MCA_plm_rsh_agent=false",
-          "PRTE_MCA_plm_ssh_agent=false",
-          "OMPI_MCA_orte_execute_quiet=1",
-          mpirun,
-          "--noprefix",
-          "--allow-run-as-root",
-          "--oversubscribe",
-          "--bind-to",
-          "none",
-          "--host",
-          "localhost:" + count,
-          "-np",
-          count};
+  // It insists on a login command, although it uses none here.
+  Words command = {"env", "OMPI_MCA_plm_rsh_agent=false",
+                   "PRTE_MCA_plm_ssh_agent=false",
+                   "OMPI_MCA_orte_execute_quiet=1"};
+  llvm::append_range(command, onLoopback({outsideOfBin(mpirun)},
+                                         helperPath(kLoopbackLibrary)));
+  llvm::append_range(command, kUsualMpirunOptions);
+  llvm::append_values(command, "--host", "localhost:" + count, "-np", count);
+  return command;
 }
 
 Words OpenMpi::option(Parameter parameter, const std::string &value) const {

@@ -29,7 +29,8 @@ public:
   /// Returns the options of mpirun that set a parameter of its daemons.
   Words option(Parameter parameter, const std::string &value) const;
 
-  std::string mpirun, daemon;
+  /// Another host runs `starter` in place of mpirun, which may be a wrapper.
+  std::string mpirun, starter, daemon;
   /// These are the directories of its plugins, messages and settings.
   std::string plugins, messages, settings;
 
@@ -39,6 +40,18 @@ public:
 /// Returns the path of a program that --hosts needs here, or throws an `Error`
 /// that names its Debian package.
 std::string requireTool(const std::string &name, const std::string &package);
+
+/// Without the first, mpirun would put its own folders first on the ranks'
+/// paths.
+constexpr const char *kUsualMpirunOptions[] = {
+    "--noprefix", "--allow-run-as-root", "--oversubscribe", "--bind-to",
+    "none"};
+
+constexpr char kLoopbackLibrary[] = "partita-loopback.so";
+
+/// Returns a command in place of `mpirun` under which neither it nor its ranks
+/// listen beyond loopback. `library` is the host's path of kLoopbackLibrary.
+Words onLoopback(const Words &mpirun, const std::string &library);
 
 /// Returns the words that start a program several times on this host, or none
 /// if there is no mpirun.

@@ -9,8 +9,10 @@
 #include "partita/types.h"
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
+#include "llvm/Support/FileSystem.h"
 #include <cstring>
 #include <fcntl.h>
+#include <filesystem>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <thread>
@@ -129,6 +131,13 @@ void sleepBriefly() {
 void throwIfInterrupted() {
   if (SignalWatch::pending())
     throw Interrupted();
+}
+
+std::string helperPath(const std::string &name) {
+  static int anchor;
+  std::filesystem::path self =
+      llvm::sys::fs::getMainExecutable(nullptr, &anchor);
+  return self.parent_path().parent_path() / "libexec/partita" / name;
 }
 
 std::string shellQuote(const std::string &text) {

@@ -62,6 +62,9 @@ void sleepBriefly();
 struct Interrupted {};
 void throwIfInterrupted();
 
+/// Returns the path of a file that is installed in libexec/partita.
+std::string helperPath(const std::string &name);
+
 /// `text` as one word of a shell command.
 std::string shellQuote(const std::string &text);
 

@@ -25,7 +25,7 @@ namespace {
 constexpr char kLinkFiles[] = R"sh(
 cache=${PWD%/*}/libraries
 mkdir -p "$cache" shipped && cd shipped &&
-  mkdir -p bin etc glibc lib openmpi pmix share || exit
+  mkdir -p bin etc glibc lib openmpi pmix prte share || exit
 is_sound() { [ -f "$1" ] && [ "$(sha256sum < "$1")" = "$sum  -" ]; }
 while read -r sum name path; do
   if is_sound "$cache/$sum"; then
@@ -63,6 +63,7 @@ constexpr std::pair<const char *, const char *> kPlaces[] = {
     {"OPAL_PKGDATADIR", "share"},
     {"OPAL_SYSCONFDIR", "etc"},
     {"PMIX_PKGLIBDIR", "pmix"},
+    {"PRTE_PKGDATADIR", "prte"},
     // The plugins of the host's own hwloc may not suit the shipped one.
     {"HWLOC_PLUGINS_PATH", "none"}};
 
@@ -209,7 +210,9 @@ private:
 
 void ship(const Dependencies &dependencies, Connection &host, bool needsGlibc,
           const RemoteOptions &options) {
-  Shipment(dependencies, host, needsGlibc, options).run();
+  // What must be sent depends on how far the last copy has come.
+  host.resuming(
+      [&] { Shipment(dependencies, host, needsGlibc, options).run(); });
 }
 
 } // namespace partita::launch

@@ -91,7 +91,7 @@ void Staging::copyInput(Connection &host, const Flag &flag) {
   host.requireRoom(bytesOf(path, directory.path()), "'" + flag.value + "'",
                    {staged});
   training.say("copying", flag.value + " to " + host.name);
-  host.push({path}, parent, {"--delete", "--chmod=u+w", filter});
+  host.push({path}, parent, {"--delete", "--chmod=u+w", kKeepPartial, filter});
   copied.set({flag.name, staged});
 }
 
@@ -121,11 +121,11 @@ void Staging::copyWeights(Connection &host, const HostSlots &slots) const {
     bytes += bytesOf(link.path(), "");
   }
   host.requireRoom(bytes, "the weights", copies);
-  host.push({own}, "train.src", {"--checksum"});
+  host.push({own}, "train.src", {"--checksum", "--chmod=u+w", kKeepPartial});
   for (const fs::path &link : missing) {
     training.say("copying",
                  fs::read_symlink(link).string() + " to " + host.name);
-    host.push({link}, "train.src");
+    host.push({link}, "train.src", {"--chmod=u+w", kKeepPartial});
   }
 }
 

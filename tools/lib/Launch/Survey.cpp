@@ -111,13 +111,14 @@ llvm::Expected<int> measureHosts(HostList hosts, RemoteOptions remote,
         connection.push({program}, ".");
       cluster.prepareStart(host, program, arguments);
     }
-    first.run("mkdir output");
+    first.run("mkdir -p output");
     if (!first.isLocal && fileExists(output))
       first.push({output}, "output");
-    Process job(cluster.mpirun(hosts, "start"), {/*captures=*/false, SIGTERM});
-    int code = job.wait([&] {
-      if (SignalWatch::pending())
-        job.signal(SIGTERM);
+    std::unique_ptr<MpiJob> job = cluster.start(hosts, "start");
+    bool isStopping = false;
+    int code = job->waitAtMost(HUGE_VAL, [&] {
+      if (SignalWatch::pending() && !std::exchange(isStopping, true))
+        job->signal(SIGTERM);
       for (const HostSlots &host : hosts)
         if (!cluster.connectionTo(host).isAlive())
           throw HostLost("host " + host.name + " does not answer");

@@ -300,7 +300,10 @@ int Supervisor::runWithRestarts() {
         plan::readPlanFile(directory.program() + ".src/plan.json",
                            [](auto, const auto &) {})
             .value_or(plan::Plan());
+    Words earlierCheckpoints = listCheckpoints(pathOf("--checkpoint"));
     Ending ending = launch(placement, compiled);
+    if (listCheckpoints(pathOf("--checkpoint")) != earlierCheckpoints)
+      restarts = 0;
     Status status(pathOf("--status"));
     if (status.outcome == "finished" || start.hasBegun())
       acceptStart();
