@@ -195,9 +195,11 @@ LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
     if (!op || choice.call)
       continue;
     Launch launch(phase, action);
-    FailureOr<LibraryKernel> kernel = libraryKernel(
-        launch, numbers, shared.splits,
-        action.sharded() ? sharesOf(phase, action) + ".count" : "");
+    // A share includes the padding of its bucket, which a dense shard lacks.
+    bool coversShare = action.sharded() && !op.getDenseShard();
+    FailureOr<LibraryKernel> kernel =
+        libraryKernel(launch, numbers, shared.splits,
+                      coversShare ? sharesOf(phase, action) + ".count" : "");
     if (failed(kernel))
       return failure();
     // Phases share the objects of a layer, and in a long program so do layers.

@@ -275,6 +275,8 @@ class Reference:
             name: self.stored(name, weight.detach()) - weight.detach()
             for name, weight in self.parameters.items()
             if name not in self.trained
+            # --frozen-type is about weights, and a constant is none.
+            if f"{name}=constant" not in options.role
         }
 
     def stored(self, name, weight):
@@ -405,7 +407,9 @@ class Reference:
         counts = Counter()
         copies = {name: x.detach().clone() for name, x in tensors.items()}
         self.forward(copies, inputs, mode(counts))
-        adapters = sorted(self.scales, key=self.placement.planned.index)
+        # The module's attributes name parameters too, in another order.
+        body = self.placement.planned.partition("nn.variable")[2]
+        adapters = sorted(self.scales, key=body.index)
         sources = ["file", "flag", *adapters]
         firsts = accumulate((counts[each] for each in sources), initial=0)
         streams = dict(zip(sources, firsts, strict=False))

@@ -155,6 +155,15 @@ def perceptron(width=64):
     write_data(x=x, labels=torch.randint(width, (len(x),)))
 
 
+@forms("cpu")
+def test_a_shard_is_copied_without_the_padding_of_its_bucket(h):
+    perceptron(width=5)
+    h.lower("--optimizer adafactor --ranks 2 --zero 1")
+    source = "".join(x.read_text() for x in Path("train.src").glob("*.cpp"))
+    sizes = re.findall(r"Copy \w+\{device, (.*)\}", source)
+    assert sizes and not any("Shares" in each for each in sizes), sizes
+
+
 def stacks_per_rank():
     """Returns the matrices in the first Newton-Schulz product of each class."""
     steps = (
