@@ -4,6 +4,8 @@
 
 import copy
 import random
+import sys
+from pathlib import Path
 
 import datasets
 import numpy as np
@@ -80,6 +82,10 @@ def test_mixup_with_a_short_last_batch_resumes_bitwise(capsys):
 
 
 def test_a_shuffled_stream_of_datasets_resumes_under_another_plan():
+    # A folder that the script has appended hides no library from the workers.
+    Path("own").mkdir()
+    Path("own/datasets.py").touch()
+    sys.path.append("own")
     x, y = torch.randn(2, 30, 4).tolist()
     stream = (
         datasets.Dataset.from_dict({"x": x, "y": y})

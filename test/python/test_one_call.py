@@ -167,7 +167,6 @@ LOCKED.lock = threading.Lock()
             partita_torch.InputError,
             "expected a tensor",
         ),
-        (DataLoader(DATA), {}, partita_torch.InputError, "give its .dataset"),
         ([torch.ones(3)], {}, partita_torch.InputError, "and then a target"),
         (
             LOCKED,

@@ -47,8 +47,8 @@ void tryDatasets(Connection &host, const Flags &flags) {
   if (options.datasets().empty())
     return;
   std::string script;
-  for (const char *name :
-       {"PARTITA_PYTHON", "PARTITA_LAUNCH_DIR", "PYTHONPATH"})
+  for (const char *name : {"PARTITA_PYTHON", "PARTITA_LAUNCH_DIR",
+                           "PARTITA_APPENDED_PATH", "PYTHONPATH"})
     if (const char *value = std::getenv(name))
       script += "export " + std::string(name) + "=" + shellQuote(value) + "; ";
   Words lines = host.askLines(

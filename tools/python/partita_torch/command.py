@@ -7,6 +7,7 @@ import difflib
 import functools
 import select
 import json
+import itertools
 import os
 import re
 import shutil
@@ -150,7 +151,14 @@ def run_training(
     # Workers have to find the modules that the pickled data set comes from.
     libraries = (sys.prefix, sys.base_prefix)
     own = [os.path.abspath(x) for x in sys.path if not x.startswith(libraries)]
+    # PYTHONPATH comes before the libraries, unlike what a script has appended.
+    first = itertools.takewhile(
+        lambda x: x != sysconfig.get_path("purelib"), sys.path
+    )
     variables = {
+        "PARTITA_APPENDED_PATH": os.pathsep.join(
+            sorted({*own} - {*map(os.path.abspath, first)})
+        ),
         "PARTITA_PYTHON": sys.executable,
         "PYTHONPATH": os.pathsep.join(own),
     }

@@ -190,7 +190,7 @@ class Optimization:
                         f"{what} of group {number or 1} is {value} in step {step}"
                     )
         for group in self.groups:
-            momenta = self.table.values.get(f"momentum.{group.number}", [])
+            momenta = self.table.values.get(f"momentum.{group.number}", ())
             if (
                 any(momenta)
                 and not all(momenta)

@@ -36,6 +36,8 @@ def users_traceback(error: BaseException) -> str:
 def _namespace(path: Path, content: Path, seed: int) -> dict[str, Any]:
     """Runs `content` as if it lay at `path`, which may be on another host."""
     if path.suffix == ".pkl":
+        appended = os.environ.get("PARTITA_APPENDED_PATH", "").split(os.pathsep)
+        sys.path.sort(key=lambda each: bool(each) and each in appended)
         with content.open("rb") as file:
             return dict(pickle.load(file))
     source = content.read_bytes()
