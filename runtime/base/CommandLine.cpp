@@ -395,11 +395,20 @@ std::string CommandLine::help() const {
   return closing.empty() ? text : text + '\n' + closing;
 }
 
+/// The short help lists only as many choices as fit on a line.
+static CommandLine::Option withFewerChoices(CommandLine::Option option) {
+  constexpr std::size_t kMostLetters = 56;
+  std::string &value = option.value;
+  if (value.size() > kMostLetters)
+    value = value.substr(0, value.rfind('|', kMostLetters)) + "|...";
+  return option;
+}
+
 std::string CommandLine::shortHelp() const {
   std::string rows;
   for (const Option &option : options)
     if (!option.brief.empty())
-      rows += optionRow(option, option.brief);
+      rows += optionRow(withFewerChoices(option), option.brief);
   if (rows.empty())
     return help();
   std::size_t end = summary.find(". ");

@@ -67,7 +67,7 @@ func.func @step(%x: tensor<2x3xf32>) -> tensor<f32> {
 }
 
 //--- optimizer.mlir
-// expected-error @below {{unknown optimizer 'lion'; use sgd, adam, adamw, adamw_8bit, rmsprop, accum_adam or accum_adamw}}
+// expected-error @below {{unknown optimizer 'lion'; use sgd, adam, adamw, adamw_8bit, rmsprop, accum_adam, accum_adamw, adagrad, adadelta, muon or adafactor}}
 module {
   func.func @step(%x: tensor<f32>) -> tensor<f32> {
     return %x : tensor<f32>
