@@ -113,7 +113,8 @@ private:
 /// Begins our lines among those of ssh and login scripts.
 inline const std::string kReply = "partita-reply:";
 
-/// With this flag of rsync, a large copy keeps what has arrived before a break.
+/// This flag makes rsync write into the target file itself, so that a large
+/// copy can resume after a broken connection.
 constexpr char kKeepPartial[] = "--inplace";
 
 /// Returns the IPv4 address of a name, or "".
