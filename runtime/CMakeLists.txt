@@ -12,7 +12,7 @@
 
 cmake_minimum_required(VERSION 3.25)
 if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
-  project(PartitaRuntime VERSION 0.2.0 LANGUAGES C CXX)
+  project(PartitaRuntime VERSION 0.3.0 LANGUAGES C CXX)
   set(PARTITA_SANITIZE "" CACHE STRING
     "Sanitizer to build with: empty, address (with undefined) or thread")
   option(PARTITA_WERROR "Treat compiler warnings as errors" OFF)
@@ -63,7 +63,8 @@ endfunction()
 set(PARTITA_RUNTIME_SOURCE_DIR "${CMAKE_CURRENT_SOURCE_DIR}")
 
 foreach(room IN ITEMS text base io device/stream device/cpu device/cuda
-    comm/group comm/combine comm/threads comm/mpi comm/nccl comm/staged kernels
+    comm/group comm/combine comm/messages comm/threads comm/mpi comm/relay
+    comm/nccl comm/staged kernels
     trace decode data checkpoint train train/check train/reshard train/cpu
     train/cuda measure)
   partita_add_room(${room})

@@ -46,7 +46,8 @@ static void printOuterStep(raw_ostream &os, ModuleOp module) {
   os << "  OuterStep &outer = p.gossip->outer.emplace();\n  outer.lr = "
      << doubleLiteral(outer.getLr().getValueAsDouble())
      << ";\n  outer.momentum = "
-     << doubleLiteral(outer.getMomentum().getValueAsDouble())
+     << doubleLiteral(
+            outer.getMomentum() ? outer.getMomentum().getValueAsDouble() : 0)
      << ";\n  outer.bits = " << outer.getBits() << ";\n";
   printList(os, "  outer.samples = {",
             llvm::map_to_vector(outer.getSamples().asArrayRef(), llvm::itostr),
@@ -148,7 +149,9 @@ void addSyncSettings(ModuleOp module,
     return;
   settings["--outer-lr"] = formatShortest(outer.getLr().getValueAsDouble());
   settings["--outer-momentum"] =
-      formatShortest(outer.getMomentum().getValueAsDouble());
+      outer.getMomentum()
+          ? formatShortest(outer.getMomentum().getValueAsDouble())
+          : "auto";
   settings["--mix-delay"] = std::to_string(outer.getDelay());
   settings["--mix-bits"] = std::to_string(outer.getBits());
 }

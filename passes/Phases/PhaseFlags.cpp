@@ -69,6 +69,10 @@ void bindSearchOptions(CommandLine &line, PipelineOptions &options) {
                                   : options.allowsDiloco) = true;
              })
       .repeatable();
+  line.integer("--expected-steps", "N",
+               "how long the run will be, which the default period of DiLoCo "
+               "follows (default: --steps of partita train)",
+               options.expectedSteps, 1);
   line.number("--jitter", "X",
               "in simulations, the standard deviation of a rank's compute time "
               "from step to step, as a share of it (default 0)",

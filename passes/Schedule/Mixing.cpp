@@ -24,7 +24,7 @@ LogicalResult Mixing::verify(ModuleOp module) {
 
 bool Mixing::isUsedBy(Operation *op) {
   auto gossip = dist::GossipAttr::of(op);
-  return gossip && !gossip.getOuter();
+  return gossip && gossip.mixesInStep();
 }
 
 SmallVector<StringAttr> Mixing::getReplicaAxes() const {

@@ -37,6 +37,13 @@ std::vector<int> partita::ranksOfReplica(const Program &program, int replica) {
   return ranks;
 }
 
+std::vector<int> partita::ranksOfModel(const Program &program, int rank) {
+  std::vector<int> ranks = ranksOfReplica(program, replicaOf(program, rank));
+  for (int server = program.workers(); server < program.ranks(); ++server)
+    ranks.push_back(server);
+  return ranks;
+}
+
 int partita::counterpartOf(const Program &program, int rank, int replica) {
   if (!program.gossip)
     return rank;
@@ -58,7 +65,7 @@ bool partita::ownsTileOfReplica(const Program &program, const Tensor &tensor,
 }
 
 std::int64_t partita::mixingPeriod(const Program &program) {
-  return program.gossip && !program.gossip->outer
+  return program.gossip && !program.gossip->rounds.empty()
              ? std::int64_t(program.gossip->rounds.size()) *
                    program.gossip->every
              : 1;

@@ -25,6 +25,10 @@ int replicaOf(const Program &program, int rank);
 /// in all replicas are counterparts.
 std::vector<int> ranksOfReplica(const Program &program, int replica);
 
+/// Returns the ranks that train one model with `rank`: its replica, and any
+/// servers.
+std::vector<int> ranksOfModel(const Program &program, int rank);
+
 /// True for DiLoCo, whose replicas keep their own state at their sites.
 inline bool hasOuterStep(const Program &program) {
   return program.gossip && program.gossip->outer;
@@ -33,6 +37,14 @@ inline bool hasOuterStep(const Program &program) {
 /// The number of replicas whose state rank 0 saves, from the first one on.
 inline int countSavedReplicas(const Program &program) {
   return hasOuterStep(program) ? 1 : countReplicas(program);
+}
+
+/// Replicas wait for each other once in so many steps.
+inline std::int64_t stepsBetweenMixes(const Program &program) {
+  return hasOuterStep(program)
+             ? program.gossip->every /
+                   std::int64_t(program.gossip->outer->fragments.size())
+             : 1;
 }
 
 /// The rank of a replica that holds the same shards as `rank`.

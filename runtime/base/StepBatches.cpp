@@ -72,3 +72,43 @@ std::int64_t StepBatches::firstSample(std::int64_t batch) const {
   }
   return first;
 }
+
+static Dims samplesOf(const Program &program, const std::vector<int> &ranks,
+                      bool isStep) {
+  // An input that is not sharded says nothing about whose samples are whose.
+  std::optional<std::set<std::int64_t>> fewest;
+  for (std::size_t i = 0; i < program.inputs.size(); ++i) {
+    const Tensor &tensor = program.inputs[i].tensor;
+    if (program.inputs[i].onlyPredicts || tensor.dims.empty())
+      continue;
+    std::set<std::int64_t> places;
+    for (int rank : ranks) {
+      StepBatches batches(program, rank);
+      for (std::int64_t batch = 0; hasTile(program, tensor, rank) &&
+                                   batch < (isStep ? batches.count() : 1);
+           ++batch) {
+        Tile tile = tileOf(program,
+                           isStep && batch + 1 == batches.count()
+                               ? lastInput(program, i)
+                               : tensor,
+                           rank);
+        for (std::int64_t row = 0; row < tile.size[0]; ++row)
+          places.insert((isStep ? batches.firstSample(batch) : 0) +
+                        tile.start[0] + row);
+      }
+    }
+    if (!places.empty() && (!fewest || places.size() < fewest->size()))
+      fewest = std::move(places);
+  }
+  return fewest ? Dims(fewest->begin(), fewest->end()) : Dims();
+}
+
+Dims partita::rowsOfBatch(const Program &program,
+                          const std::vector<int> &ranks) {
+  return samplesOf(program, ranks, /*isStep=*/false);
+}
+
+Dims partita::placesInStep(const Program &program,
+                           const std::vector<int> &ranks) {
+  return samplesOf(program, ranks, /*isStep=*/true);
+}

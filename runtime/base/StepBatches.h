@@ -48,6 +48,11 @@ Tensor lastInput(const Program &program, std::size_t input);
 /// Returns what is wrong with the tables that these functions read, or "".
 std::string findFaultOfBatches(const Program &program);
 
+/// These return the samples that any of `ranks` reads, in ascending order: as
+/// rows of an evaluated batch, and as places in the global batch of a step.
+Dims rowsOfBatch(const Program &program, const std::vector<int> &ranks);
+Dims placesInStep(const Program &program, const std::vector<int> &ranks);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_BASE_STEPBATCHES_H

@@ -13,6 +13,7 @@ partita_add_runtime_library(PartitaRuntimeCheckpoint
   MomentConverter.cpp
   Pieces.cpp
   ReplicaFile.cpp
+  Rescue.cpp
   Saver.cpp
   SharedWriter.cpp
   Snapshot.cpp

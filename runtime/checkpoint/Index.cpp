@@ -56,6 +56,8 @@ FileChecksum partita::checksumOfFile(const std::string &path) {
 }
 
 std::vector<std::string> CheckpointIndex::tensorFiles() const {
+  if (isRescue)
+    return {};
   std::vector<std::string> names(kTensorFiles.begin(), kTensorFiles.end());
   if (hasReplicas())
     names.emplace_back(kReplicasFile);
@@ -96,6 +98,11 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
   if (state.owesEvaluation || state.owesEpochEnd)
     root["owes"] = {{"evaluation", state.owesEvaluation},
                     {"epoch_end", state.owesEpochEnd}};
+  if (!state.drawn.empty())
+    root["own_data"] = {{"epoch", state.samplesOfEpoch},
+                        {"drawn", state.drawn}};
+  if (index.isRescue)
+    root["rescue"] = true;
   if (!state.engines.empty())
     root["engines"] = state.engines;
   const RunIdentity &identity = index.identity;
@@ -204,6 +211,13 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
                       string(identity, "start_weights"),
                       strings(memberOf(identity, "data")),
                       string(identity, "evaluation")};
+  }
+  index.isRescue = root.contains("rescue");
+  if (root.contains("own_data")) {
+    const Json &own = memberOf(root, "own_data");
+    index.state.samplesOfEpoch = count(own, "epoch");
+    for (const auto &each : memberOf(own, "drawn").items())
+      index.state.drawn[each.key()] = countOf(each.value(), "drawn");
   }
   if (root.contains("gossip")) {
     const Json &gossip = memberOf(root, "gossip");

@@ -74,6 +74,10 @@ struct RunState {
   /// These are true from the end of a step until its evaluation, and its call
   /// of --callback epoch, are done. A resumed run makes up for them.
   bool owesEvaluation = false, owesEpochEnd = false;
+  /// Under --own-data, so many samples have been read of each site's, by their
+  /// digest.
+  std::map<std::string, std::int64_t> drawn = {};
+  std::int64_t samplesOfEpoch = 0;
 };
 
 /// The checksum of the bytes that are added, however they are divided.
@@ -121,6 +125,8 @@ struct CheckpointIndex {
   /// Identifies the plan whose replicas are stored; empty without gossip.
   std::string gossipPlan = {};
   RunIdentity identity = {};
+  /// True if all tensors are at the sites; see Rescue.h.
+  bool isRescue = false;
 
   /// Returns true if the checkpoint has kReplicasFile.
   bool hasReplicas() const { return !gossipPlan.empty(); }

@@ -12,6 +12,7 @@
 
 #include "data/Labels.h"
 
+#include "base/Replicas.h"
 #include "base/Signals.h"
 #include "data/FileNames.h"
 #include "data/Sequences.h"
@@ -237,6 +238,12 @@ bool partita::countsLabelsPerStep(const Program &program, const DataSet &data) {
   return labels && data.isOnDisk &&
          (data.labelsVary ||
           elementsOf(sampleDims(labels->tensor.dims)) > kMostScannedLabels);
+}
+
+std::int64_t partita::stepsCountedAtOnce(const Program &program) {
+  // The samples of a Dataset wait in memory for twice as long.
+  constexpr std::int64_t kMost = 8;
+  return program.gossip ? std::min(stepsBetweenMixes(program), kMost) : 0;
 }
 
 double partita::weightOfLabels(const Program &program,

@@ -67,6 +67,13 @@ bool isSortedByLabel(const Program &program, const DataSet &data);
 /// run.
 bool countsLabelsPerStep(const Program &program, const DataSet &data);
 
+/// Replicas add up the labels of so many steps while they take as many before
+/// these. Other plans get 0, and count each step when it begins.
+std::int64_t stepsCountedAtOnce(const Program &program);
+inline std::int64_t stepsCountedAhead(const Program &program) {
+  return std::max<std::int64_t>(2 * stepsCountedAtOnce(program) - 1, 0);
+}
+
 /// A label weighs 0 in the loss if it is ignored, else 1 or its class's weight.
 double weightOfLabels(const Program &program,
                       const std::vector<std::int64_t> &labels);

@@ -74,6 +74,8 @@ Loader::Loader(const Program &program, const DataSet &data, int rank,
     if (const Input *labels = ignorableLabels(program);
         ownsTileOfReplica(program, labels->tensor, rank))
       counted = labels - program.inputs.data();
+  if (counted)
+    stepsAhead = stepsCountedAhead(program);
   if (const PythonDataset *dataset = data.dataset.get()) {
     queue = std::make_unique<SampleQueue>(*dataset);
     readers = countReaders(program, data, rank, dataset->localRanks,
@@ -91,6 +93,7 @@ Loader::Loader(const Program &program, const DataSet &data, int rank,
       lookahead =
           std::max(lookahead, (dataset->server->workers + 1) *
                                   dataset->jointRows / program.inputBatch());
+    lookahead += stepsAhead * grouping.perStep;
   }
   if (this->reading == Reading::ahead)
     thread = std::thread([this] { serve(); });
@@ -123,16 +126,15 @@ const Batch &Loader::next() {
   return slots[slotOf(taken - 1)];
 }
 
-LabelTally Loader::tallyOfStep() {
+LabelTally Loader::tallyOfStep(std::int64_t step) {
   if (!counted)
     return {};
   auto start = std::chrono::steady_clock::now();
   std::unique_lock<std::mutex> lock(mutex);
-  ++talliesTaken;
-  changed.wait(lock,
-               [this] { return stepsCounted >= talliesTaken || failure; });
+  changed.wait(lock, [&] { return stepsCounted > step || failure; });
   waited += secondsSince(start);
-  return stepsCounted == talliesTaken ? tally : LabelTally();
+  tallies.erase(tallies.begin(), tallies.lower_bound(step - stepsAhead));
+  return tallies[step];
 }
 
 void Loader::takeTo(const std::vector<std::byte *> &places) {
@@ -176,8 +178,9 @@ void Loader::serve() {
       return;
     std::exception_ptr caught;
     try {
-      if (counted && index * perSlot % grouping.perStep == 0)
-        countLabels(index * perSlot);
+      while (counted && stepsCounted * grouping.perStep < batches &&
+             stepsCounted <= index * perSlot / grouping.perStep + stepsAhead)
+        countLabels(stepsCounted * grouping.perStep);
       int slot = slotOf(index);
       if (prefetch)
         prefetch->awaitSlot(slot);
@@ -252,8 +255,7 @@ void Loader::countLabels(std::int64_t first) {
   }
   {
     std::lock_guard<std::mutex> lock(mutex);
-    tally = sum;
-    ++stepsCounted;
+    tallies[stepsCounted++] = sum;
   }
   changed.notify_all();
 }

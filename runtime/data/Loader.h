@@ -80,10 +80,10 @@ public:
   /// StepPrefetch::deliverInStep takes them. Throws what reading them threw.
   void takeStep(StepPrefetch &from, Stream &compute);
 
-  /// Returns the tally of the labels that this rank owns in the step whose
-  /// first batch is taken next; see `countsLabelsPerStep`. If they cannot be
-  /// read it is empty, and taking that batch throws.
-  LabelTally tallyOfStep();
+  /// Returns the tally of the labels that this rank owns in a step, from 0.
+  /// That is the next to be taken, or up to `stepsCountedAhead` later. If they
+  /// cannot be read it is empty, and taking the next batch throws.
+  LabelTally tallyOfStep(std::int64_t step);
 
   /// Seconds spent in `next`, `takeTo` or `deliver` because the batch was not
   /// ready.
@@ -138,9 +138,9 @@ private:
   std::int64_t taken = 0;
   /// Of the batches taken, those that lie in the inputs of a device.
   std::int64_t delivered = 0;
-  /// The tally is that of the last step that was counted.
-  LabelTally tally;
-  std::int64_t stepsCounted = 0, talliesTaken = 0;
+  /// These are the tallies of the latest steps that were counted.
+  std::map<std::int64_t, LabelTally> tallies;
+  std::int64_t stepsCounted = 0, stepsAhead = 0;
   bool closing = false;
   std::exception_ptr failure;
   double waited = 0;

@@ -166,7 +166,8 @@ static std::string differingSample(const Json &a, const Json &b) {
 }
 
 void PythonDataset::compareHosts(const Program &program,
-                                 const std::string &lines, DataSet &data) {
+                                 const std::string &lines, DataSet &data,
+                                 const std::vector<int> &peers) {
   std::vector<Json> ofRank;
   std::istringstream text(lines);
   for (std::string line; std::getline(text, line);)
@@ -179,15 +180,18 @@ void PythonDataset::compareHosts(const Program &program,
            stringOrEmpty(ofRank[rank]["host_name"]) + ")";
   };
   std::string fault;
+  int model = peers.empty() ? 0 : peers.front();
   for (int rank = 0; rank < program.workers(); ++rank) {
-    const Json &theirs = ofRank[rank], &first = ofRank.front();
+    const Json &theirs = ofRank[rank], &first = ofRank[model];
     if (theirs["host"] == own["host"])
       localRanks.push_back(rank);
+    if (!peers.empty() && !std::binary_search(peers.begin(), peers.end(), rank))
+      continue;
     if (theirs["samples"] != first["samples"])
       throw Error(name + " has " + dumpJson(theirs["samples"]) +
                   " samples on the host of " + rankAndHost(rank) + " and " +
-                  dumpJson(first["samples"]) + " on that of " + rankAndHost(0) +
-                  "; give all hosts the same files");
+                  dumpJson(first["samples"]) + " on that of " +
+                  rankAndHost(model) + "; give all hosts the same files");
     if (theirs["repeats"] == false)
       fault =
           " is not repeatable: sample 0 differs when it is made again. Draw "
@@ -197,7 +201,7 @@ void PythonDataset::compareHosts(const Program &program,
                  differingSample(theirs["moments"], first["moments"]);
              fault.empty() && !sample.empty())
       fault = " gives another sample " + sample + " on the host of " +
-              rankAndHost(rank) + " than on that of " + rankAndHost(0) +
+              rankAndHost(rank) + " than on that of " + rankAndHost(model) +
               ", and each host trains on only its share of the indices. Give "
               "all hosts the same files and "
               "packages, and sort lists of files";

@@ -32,9 +32,10 @@ public:
   /// Returns a line that tells other processes what this host has found.
   const std::string &introduction() const { return description; }
   /// Takes those lines of all ranks, in order. Refuses hosts with other samples
-  /// if that would train wrongly, and else adds a warning to `data`.
+  /// if that would train wrongly, and else adds a warning to `data`. If there
+  /// are `peers`, only their samples count.
   void compareHosts(const Program &program, const std::string &lines,
-                    DataSet &data);
+                    DataSet &data, const std::vector<int> &peers);
 
   /// Returns when a stream has been read up to a sample.
   void skipTo(std::int64_t id) const;

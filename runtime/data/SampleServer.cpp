@@ -27,11 +27,6 @@
 
 using namespace partita;
 
-Descriptor::~Descriptor() {
-  if (number >= 0)
-    close(number);
-}
-
 /// Takes the result of a system call that opens a descriptor.
 static Descriptor opened(int number) {
   // Those up to 5 are given to the server, and must not replace one another.

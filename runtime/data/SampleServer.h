@@ -16,6 +16,7 @@
 #ifndef PARTITA_RUNTIME_DATA_SAMPLESERVER_H
 #define PARTITA_RUNTIME_DATA_SAMPLESERVER_H
 
+#include "base/Descriptor.h"
 #include "data/DataOptions.h"
 #include "io/Json.h"
 
@@ -23,24 +24,6 @@
 #include <utility>
 
 namespace partita {
-
-/// Closes a file descriptor at its end.
-class Descriptor {
-public:
-  explicit Descriptor(int number = -1) : number(number) {}
-  Descriptor(Descriptor &&other) noexcept
-      : number(std::exchange(other.number, -1)) {}
-  Descriptor &operator=(Descriptor &&other) noexcept {
-    std::swap(number, other.number);
-    return *this;
-  }
-  ~Descriptor();
-
-  int get() const { return number; }
-
-private:
-  int number;
-};
 
 /// One rank's lines of JSON to and from the server.
 class ServerLink {

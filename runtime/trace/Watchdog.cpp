@@ -126,10 +126,10 @@ struct Watchdog::Message {
 
 Watchdog::Watchdog(double seconds, std::vector<RankLog *> ranks, int size,
                    std::unique_ptr<Beacon> beacon, bool hasLauncher,
-                   Alarm alarm)
+                   Alarm alarm, std::function<bool()> isCutOff)
     : seconds(seconds), ranks(std::move(ranks)), size(size),
       beacon(std::move(beacon)), alarm(std::move(alarm)),
-      parent(hasLauncher ? getppid() : 0) {
+      isCutOff(std::move(isCutOff)), parent(hasLauncher ? getppid() : 0) {
   peers.resize(this->beacon ? static_cast<std::size_t>(size) : 0);
   for (std::size_t peer = 0; peer < peers.size(); ++peer) {
     peers[peer].heard = Clock::now();
@@ -157,8 +157,9 @@ void Watchdog::serve() {
     if (stopping)
       return;
     Clock::time_point now = Clock::now();
-    if (secondsBetween(last, now) > 3 * interval + 1) {
-      // This process was stopped itself and has heard nobody meanwhile.
+    if (secondsBetween(last, now) > 3 * interval + 1 ||
+        (isCutOff && isCutOff())) {
+      // This process was stopped or cut off, and has heard nobody meanwhile.
       for (RankLog *rank : ranks)
         rank->restartClock();
       for (Peer &peer : peers)

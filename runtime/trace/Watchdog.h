@@ -63,9 +63,11 @@ public:
   /// Watches the ranks of this process, from now to the end of this object.
   /// `beacon` is null when they are all ranks, or when there is no way to hear
   /// of the others; `size` is the number of all ranks. `hasLauncher` says that
-  /// the process must not outlive its parent.
+  /// the process must not outlive its parent. No time counts while `isCutOff`,
+  /// because the launcher judges the connections between sites.
   Watchdog(double seconds, std::vector<RankLog *> ranks, int size,
-           std::unique_ptr<Beacon> beacon, bool hasLauncher, Alarm alarm);
+           std::unique_ptr<Beacon> beacon, bool hasLauncher, Alarm alarm,
+           std::function<bool()> isCutOff = nullptr);
   ~Watchdog();
 
 private:
@@ -93,6 +95,7 @@ private:
   const int size;
   const std::unique_ptr<Beacon> beacon;
   const Alarm alarm;
+  const std::function<bool()> isCutOff;
   std::vector<Peer> peers;
   /// Of a process that was started by mpirun.
   const pid_t parent;

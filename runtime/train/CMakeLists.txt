@@ -28,6 +28,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   InputComparison.cpp
   Job.cpp
   KernelChoice.cpp
+  LabelSums.cpp
   Logging.cpp
   LogitsCheck.cpp
   LrSchedule.cpp
@@ -35,13 +36,16 @@ partita_add_runtime_library(PartitaRuntimeTrain
   ModelValues.cpp
   OptimizerStart.cpp
   Options.cpp
+  OuterOptimizer.cpp
   Outputs.cpp
+  OwnData.cpp
   Rank.cpp
   RankContext.cpp
   RankRun.cpp
   Reference.cpp
   ReleasedProgram.cpp
   ReplicaChecks.cpp
+  ReplicaSync.cpp
   Report.cpp
   Resumption.cpp
   RunProgram.cpp
@@ -58,4 +62,5 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Variables.cpp
   Vote.cpp
   WeightAverage.cpp
-  LINK PartitaRuntimeCheckpoint PartitaRuntimeData PartitaRuntimeTrace)
+  LINK PartitaCommRelay
+    PartitaRuntimeCheckpoint PartitaRuntimeData PartitaRuntimeTrace)

@@ -83,6 +83,10 @@ public:
   /// what is to be appended to the error message.
   virtual std::string onFault(const Fault &, const Replay &) { return ""; }
 
+  /// Another site is lost. The ranks of this one have stopped after the same
+  /// step, and the run ends after this.
+  virtual void onSitesLost() {}
+
   /// Saves the results, before anything else of the run can fail.
   virtual void onSave() {}
   /// The run ends, whether or not it has trained.

@@ -8,6 +8,7 @@
 #include "train/CheckpointLoading.h"
 
 #include "base/Replicas.h"
+#include "checkpoint/Rescue.h"
 #include "train/Variables.h"
 
 #include <filesystem>
@@ -49,17 +50,26 @@ void partita::loadCheckpoint(RankContext &run) {
   World &world = run.world;
   bool sharesFiles = run.job.options.sharedFiles != "off";
   std::unique_ptr<CheckpointReader> opened;
-  if (sharesFiles && !run.job.oneProcess)
+  bool isRescue = checkpoints.resumed->index.isRescue;
+  if (sharesFiles && !run.job.oneProcess && !isRescue)
     opened = openSharedCheckpoint(run);
   const CheckpointReader *reader =
       run.isFirst() || (sharesFiles && run.job.oneProcess)
           ? checkpoints.reader.get()
           : opened.get();
-  if (run.isFirst() && !checkpoints.reader->conversion.empty())
+  if (run.isFirst() && reader && !checkpoints.reader->conversion.empty())
     std::fprintf(stderr, "note: %s\n", checkpoints.reader->conversion.c_str());
 
   bool hasReplicas =
       run.sync->resumeReplicas(checkpoints.resumed->index, reader, run.state);
+  if (isRescue && !hasReplicas) {
+    if (run.isFirst())
+      run.job.findings["rescue"] = "unfit";
+    throw AgreedError(
+        "no replica finds what it has saved when a site was lost; without " +
+        std::string(kRescueFile) +
+        " in --checkpoint, the run goes on from its last checkpoint");
+  }
   if (!hasReplicas)
     run.state.updatesOfReplicas.clear();
   if (!std::exchange(run.state.siteFiles, {}).empty() && !hasReplicas &&

@@ -16,7 +16,6 @@
 
 #include "base/Averages.h"
 #include "base/Clock.h"
-#include "base/Replicas.h"
 #include "checkpoint/ReplicaFile.h"
 #include "train/Callback.h"
 #include "train/CheckpointLoading.h"
@@ -46,6 +45,7 @@ public:
   void onPause(const StepControl &due) override;
   std::string onFault(const Fault &fault, const Replay &replay) override;
   void onSave() override;
+  void onSitesLost() override;
 
 private:
   using Clock = std::chrono::steady_clock;
@@ -58,7 +58,7 @@ private:
   /// Returns false if the result is a mean that only all replicas together
   /// know.
   bool saverWritesResult() const {
-    return !(hasOuterStep(program) && hasAverages(program));
+    return !(traits.savesAtSites && hasAverages(program));
   }
   void takeSnapshot();
   void saveAtSites();
@@ -69,6 +69,7 @@ private:
   /// Returns what went wrong, which is the same on all ranks, or "".
   std::string save();
 
+  const SyncMethod::Traits &traits = run.sync->traits;
   /// This is null if there is nowhere to save to, or something prevents it.
   std::unique_ptr<Saver> saver;
   RunState snapshotState;
@@ -111,10 +112,12 @@ std::string Checkpointing::placeSnapshot(Snapshot &snapshot) {
   }
   bool isDemanded =
       options.snapshots == "shared" || options.snapshots == "first";
-  if (isDemanded && hasOuterStep(program))
-    return "DiLoCo keeps no snapshots; leave out --snapshots";
+  if (isDemanded && traits.savesAtSites)
+    return traits.name +
+           std::string(" keeps no snapshots; leave out --snapshots");
   std::string reason =
-      hasOuterStep(program) ? "the outer state of DiLoCo is in host memory"
+      traits.savesAtSites ? "the outer state of " + std::string(traits.name) +
+                                " is in host memory"
       : !isDemanded && offloadsTrainedState(program)
           ? "the state is offloaded"
           : agreeOnText(run.world,
@@ -200,7 +203,7 @@ StopRequest Checkpointing::request(double stepSeconds) const {
   // Load balancing needs these pauses even where nothing is copied.
   bool isStale =
       secondsSince(lastSnapshot) + stepSeconds >=
-      std::max(run.sync->traits.snapshotSeconds, snapshotCost / kSnapshotShare);
+      std::max(traits.snapshotSeconds, snapshotCost / kSnapshotShare);
   return isStale ? StopRequest::snapshot : StopRequest::none;
 }
 
@@ -225,7 +228,7 @@ void Checkpointing::onSettled(double seconds) {
 }
 
 void Checkpointing::saveAtSites() {
-  if (!hasOuterStep(program))
+  if (!traits.savesAtSites)
     return;
   run.steps->emitted().gather();
   run.steps->finishStreams();
@@ -235,7 +238,7 @@ void Checkpointing::saveAtSites() {
 void Checkpointing::startCheckpoint() {
   saveAtSites();
   run.sync->withCheckpointed([this] { saver->startCheckpoint(state); });
-  run.sync->pruneSites();
+  run.sync->pruneSites(state);
 }
 
 void Checkpointing::onPause(const StepControl &due) {
@@ -280,13 +283,25 @@ std::string Checkpointing::onFault(const Fault &fault, const Replay &replay) {
                         : "; " + faults;
 }
 
+void Checkpointing::onSitesLost() {
+  RankLog::Doing doing(run.log, Activity::files);
+  run.steps->finishStreams();
+  std::int64_t hasFault = run.fault || run.guard.first();
+  run.job.sites->site->maximum(&hasFault, 1);
+  if (hasFault || options.checkpoint.empty())
+    return;
+  run.steps->emitted().gather();
+  run.steps->finishStreams();
+  run.sync->rescue(state);
+}
+
 void Checkpointing::onSave() {
   if (std::string faults = save(); !faults.empty())
     throw AgreedError(faults);
 }
 
 std::string Checkpointing::finish() {
-  if (!hasOuterStep(program))
+  if (!traits.savesAtSites)
     return saver->finish(state);
   // The mean of the replicas takes an exchange, which a job that has been told
   // to stop may not live to see.
@@ -298,7 +313,7 @@ std::string Checkpointing::finish() {
     run.sync->withCheckpointed([&] { faults = saver->finish(state); });
   else
     run.sync->withModel([&] { faults = saver->finish(state); });
-  run.sync->pruneSites();
+  run.sync->pruneSites(state);
   return faults;
 }
 

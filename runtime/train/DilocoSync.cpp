@@ -19,8 +19,10 @@ using namespace partita;
 static constexpr double kSecondsBetweenPauses = 60;
 
 DilocoSync::DilocoSync(const Job &job, Rank &rank, World &world, RankLog &log)
-    : GossipSync(job, rank, world, log, kSecondsBetweenPauses),
-      outer(*program.gossip->outer), shards(program, rank, world),
+    : ReplicaSync(job, rank, world, log,
+                  {"DiLoCo", kSecondsBetweenPauses, /*savesAtSites=*/true}),
+      outer(*program.gossip->outer), optimizer(*job.outerOptimizer),
+      shards(program, rank, world),
       replicas(world.communicator(
                    groupAlong(program.grid, rank.index, program.gossip->axes)),
                outer.samples, rank.device, log),
@@ -90,6 +92,7 @@ bool DilocoSync::mix(std::int64_t step) {
 void DilocoSync::send(int fragment) {
   shards.read(fragment, state.base.data());
   state.underWay = fragment;
+  state.isExchanged = false;
   exchange = std::async(std::launch::async, [this, fragment] {
     // The rank computes meanwhile, so waits for messages must not spin for
     // long.
@@ -108,17 +111,20 @@ void DilocoSync::exchangeAndUpdate(int fragment) {
     sent[i] = shared[i] - base[i];
   std::vector<float> mean =
       replicas.mean(sent, outer.bits, state.errors.data() + errorsAt[fragment]);
-  const float lr = outer.lr, decay = outer.momentum;
+  const auto lr = float(optimizer.lr), decay = float(optimizer.momentum);
   for (std::size_t i = 0; i < sent.size(); ++i) {
     base[i] += (shared[i] - base[i]) - sent[i];
     momentum[i] = decay * momentum[i] + mean[i];
     shared[i] -= lr * (mean[i] + decay * momentum[i]);
   }
+  state.isExchanged = true;
+  if (range.size() > 0)
+    state.progress = {state.progress.exchanges + 1, range};
 }
 
 std::int64_t DilocoSync::finishExchange() {
   if (exchange.valid())
-    exchange.get();
+    acrossSites(world, [this] { exchange.get(); });
   return replicas.sentBytes;
 }
 
@@ -159,17 +165,23 @@ void DilocoSync::withChanged(
     const std::function<void(int, std::vector<float> &)> &change,
     const std::function<void()> &work) {
   std::vector<float> own(shards.elements());
-  for (int fragment = 0; fragment < shards.count(); ++fragment) {
-    RankLog::Doing doing(log, Activity::ranks);
-    Range range = shards.rangeOf(fragment);
-    shards.read(fragment, own.data() + range.begin);
-    std::vector<float> values(own.data() + range.begin, own.data() + range.end);
-    change(fragment, values);
-    shards.write(fragment, values.data());
-  }
-  work();
-  for (int fragment = 0; fragment < shards.count(); ++fragment)
-    shards.write(fragment, own.data() + shards.rangeOf(fragment).begin);
+  int changed = 0;
+  auto changeAndWork = [&] {
+    for (; changed < shards.count(); ++changed) {
+      RankLog::Doing doing(log, Activity::ranks);
+      Range range = shards.rangeOf(changed);
+      shards.read(changed, own.data() + range.begin);
+      std::vector<float> values(own.data() + range.begin,
+                                own.data() + range.end);
+      change(changed, values);
+      shards.write(changed, values.data());
+    }
+    work();
+  };
+  restoringAfter(changeAndWork, [&] {
+    for (int fragment = 0; fragment < changed; ++fragment)
+      shards.write(fragment, own.data() + shards.rangeOf(fragment).begin);
+  });
 }
 
 void DilocoSync::withModel(const std::function<void()> &work) {
@@ -186,7 +198,9 @@ void DilocoSync::withModel(const std::function<void()> &work) {
     const float *shared = sharedOf(fragment);
     for (std::size_t i = 0; i < values.size(); ++i)
       values[i] -= shared[i];
-    values = replicas.mean(values, bits, /*errors=*/nullptr);
+    acrossSites(world, [&] {
+      values = replicas.mean(values, bits, /*errors=*/nullptr);
+    });
     for (std::size_t i = 0; i < values.size(); ++i)
       values[i] += shared[i];
   };
@@ -213,11 +227,17 @@ void DilocoSync::saveAtSites(RunState &run) {
   sites.save(state, run);
 }
 
+void DilocoSync::rescue(const RunState &run) {
+  if (exchange.valid())
+    exchange.wait();
+  sites.rescue(state, run);
+}
+
 bool DilocoSync::resumeReplicas(const CheckpointIndex &index,
                                 const CheckpointReader *, RunState &run) {
   SiteState::Origin origin = sites.load(index, state, run, replicas);
   hasResumed = origin != SiteState::Origin::none;
-  if (auto left = std::exchange(state.ofOtherPeriod, std::nullopt))
+  if (auto left = std::exchange(state.unapplied, std::nullopt))
     for (int fragment = 0; fragment < shards.count(); ++fragment)
       apply(fragment, left->range, left->base.data());
   if (origin != SiteState::Origin::otherReplica)

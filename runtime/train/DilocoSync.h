@@ -25,14 +25,15 @@
 
 #include "train/CodedMean.h"
 #include "train/FragmentShards.h"
-#include "train/GossipSync.h"
+#include "train/OuterOptimizer.h"
+#include "train/ReplicaSync.h"
 #include "train/SiteState.h"
 
 #include <future>
 
 namespace partita {
 
-class DilocoSync final : public GossipSync {
+class DilocoSync final : public ReplicaSync {
 public:
   DilocoSync(const Job &job, Rank &rank, World &world, RankLog &log);
 
@@ -42,12 +43,10 @@ public:
   std::int64_t finishExchange() override;
   bool haveEqualSharedState() override;
   void withModel(const std::function<void()> &work) override;
-  /// Measuring it would send the model over the slow link.
-  std::optional<double> consensusDistance() override { return std::nullopt; }
 
-  void shareCounters(RunState &) override {}
   void saveAtSites(RunState &run) override;
-  void pruneSites() override { sites.prune(); }
+  void pruneSites(const RunState &run) override { sites.prune(run.step); }
+  void rescue(const RunState &run) override;
   void withCheckpointed(const std::function<void()> &work) override;
   bool resumeReplicas(const CheckpointIndex &index,
                       const CheckpointReader *reader, RunState &run) override;
@@ -66,6 +65,7 @@ private:
   }
 
   const OuterStep &outer;
+  const OuterOptimizer &optimizer;
   FragmentShards shards;
   CodedMean replicas;
   OuterState state;

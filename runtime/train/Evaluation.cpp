@@ -107,6 +107,7 @@ void Evaluation::evaluate() {
     entropies,
     ranked,
     topKHits,
+    ignored,
     count
   };
   double sums[count] = {};
@@ -141,12 +142,14 @@ void Evaluation::evaluate() {
   if (run.signal)
     return;
   RankLog::Doing doing(run.log, Activity::ranks);
+  const OwnData *own = run.job.ownersOf(run.job.evaluation);
+  if (run.world.rank == (own ? own->own().ranks.front() : 0))
+    sums[ignored] = double(run.evaluationLabels.ignored());
   run.world.sum(sums, count);
-  double weight =
-      program.evalWeights ? sums[weights]
-      : program.evalLabelRank && ignorableLabels(program)
-          ? sums[ranked]
-          : sums[positions] - double(run.evaluationLabels.ignored());
+  double weight = program.evalWeights ? sums[weights]
+                  : program.evalLabelRank && ignorableLabels(program)
+                      ? sums[ranked]
+                      : sums[positions] - sums[ignored];
   double labels = program.evalLabelRank ? sums[ranked] : weight;
   if (weight == 0 && run.isFirst())
     std::fprintf(stderr,
@@ -154,7 +157,7 @@ void Evaluation::evaluate() {
                  run.job.evaluation.name.c_str());
   EvaluationResult result;
   result.step = evaluatedStep = state.step;
-  result.samples = run.job.evaluation.samples;
+  result.samples = own ? own->totalSamples() : run.job.evaluation.samples;
   result.loss = sums[losses] / weight;
   if (program.evalCorrect)
     result.accuracy = sums[hits] / labels;

@@ -8,6 +8,7 @@
 #include "train/ForwardBatches.h"
 
 #include <algorithm>
+#include <numeric>
 #include <utility>
 
 using namespace partita;
@@ -16,6 +17,14 @@ std::int64_t partita::batchesPerMeeting(const Program &program) {
   constexpr std::int64_t kBatchesPerStage = 8;
   return std::max<std::int64_t>(1, kBatchesPerStage *
                                        std::int64_t(program.placement.size()));
+}
+
+Dims partita::rowsWithSamples(const RankContext &run, const DataSet &data) {
+  if (const OwnData *own = run.job.ownersOf(data))
+    return own->own().rows;
+  Dims rows(run.program.inputBatch());
+  std::iota(rows.begin(), rows.end(), 0);
+  return rows;
 }
 
 void partita::forEachBatch(RankContext &run, const DataSet &data,
@@ -27,10 +36,16 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
   const Program &program = run.program;
   Rank &rank = run.rank;
   std::int64_t samples = data.samples, batch = program.inputBatch();
-  std::int64_t batches = std::min((samples + batch - 1) / batch, mostBatches);
+  const OwnData *own = run.job.ownersOf(data);
+  std::int64_t batches =
+      std::min(own ? own->batchesOfPass(&OwnData::Owner::rows)
+                   : (samples + batch - 1) / batch,
+               mostBatches);
+  const Dims rows = rowsWithSamples(run, data);
+  auto perBatch = std::int64_t(rows.size());
   // The last batch is filled up with samples from the beginning.
   auto idOf = [=](std::int64_t index, std::int64_t place) {
-    return (index * batch + place) % samples;
+    return (index * perBatch + indexAmong(rows, place)) % samples;
   };
   std::unique_ptr<Loader> loader = run.steps->makeLoader(data, batches, idOf);
   std::string broken;
@@ -56,7 +71,8 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
             return idOf(index, place - sample % period);
           },
           "in eval mode");
-    visit(std::min(batch, samples - index * batch));
+    std::int64_t left = std::max<std::int64_t>(samples - index * perBatch, 0);
+    visit(left < perBatch ? rows[left] : batch);
     if ((index + 1) % perMeeting != 0 && index + 1 < batches)
       continue;
     if (!program.assumptions.empty())

@@ -36,6 +36,10 @@ void forEachBatch(RankContext &run, const DataSet &data, const char *phase,
 std::vector<float> countedValuesOf(const RankContext &run, const Tensor &tensor,
                                    std::int64_t counting);
 
+/// Returns the rows of such a batch that take the samples of `data`, in order.
+/// Under --own-data, the other rows are those of other sites.
+Dims rowsWithSamples(const RankContext &run, const DataSet &data);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_TRAIN_FORWARDBATCHES_H

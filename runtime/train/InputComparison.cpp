@@ -167,7 +167,8 @@ void partita::compareDataFiles(World &world, const DataSet &data,
         !found.empty())
       throw AgreedError("the hosts' copies of the data differ: " + found +
                         "each rank reads its part of one data set, so give all "
-                        "hosts the same files with all samples");
+                        "hosts the same files with all samples, or train with "
+                        "--sync diloco --own-data");
 }
 
 void partita::compareStartValues(World &world, const Program &program,

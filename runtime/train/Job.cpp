@@ -8,6 +8,7 @@
 #include "train/Job.h"
 
 #include "base/HostShare.h"
+#include "base/Replicas.h"
 #include "base/ServerGroups.h"
 #include "data/FileNames.h"
 #include "data/OpenData.h"
@@ -54,10 +55,6 @@ void Job::openInputs(const std::string &serverName,
     if (!options.optimizerState.empty() && !checkpoints.resumed)
       optimizerStart.emplace(program, options.optimizerState);
     training = openTrainingData(program, options.data, options.seed, server);
-    plan.emplace(options, training, program.globalBatch, checkpoints.start());
-    // The watchdog would take the time to reach a stream's place for a hang.
-    if (training.dataset && plan->first > 0 && plan->first < plan->last)
-      training.dataset->skipTo(plan->sampleAfter(plan->first, /*place=*/0));
   }
   if (options.evaluates() || !options.predict.empty()) {
     // The best step is told by the subset val of --data, if it has one.
@@ -89,6 +86,43 @@ void Job::openInputs(const std::string &serverName,
   }
 }
 
+void Job::divideData(
+    DataSet &data, int rank,
+    const std::function<std::string(const std::string &)> &collect) {
+  if (data.sources.empty())
+    return;
+  std::string datasets =
+      collect(data.dataset ? data.dataset->introduction() : "");
+  if (options.ownData)
+    owners.try_emplace(&data, program, data, rank,
+                       collect(OwnData::introduce(program, data)));
+  if (data.dataset)
+    data.dataset->compareHosts(program, datasets, data,
+                               options.ownData ? ranksOfModel(program, rank)
+                                               : std::vector<int>());
+}
+
+const OwnData *Job::ownersOf(const DataSet &data) const {
+  auto found = owners.find(&data);
+  return found == owners.end() ? nullptr : &found->second;
+}
+
+void Job::planSteps() {
+  const OwnData *own = ownersOf(training);
+  if (options.trains())
+    plan.emplace(options, training, program.globalBatch, checkpoints.start(),
+                 own);
+  if (hasOuterStep(program))
+    outerOptimizer.emplace(program, plan ? plan->last : 0,
+                           checkpoints.resumed ? &checkpoints.resumed->index
+                                               : nullptr);
+  if (own)
+    training.notes.push_back(own->describe(plan->perEpoch));
+  // The watchdog would take the time to reach a stream's place for a hang.
+  if (training.dataset && plan->first > 0 && plan->first < plan->last)
+    training.dataset->skipTo(plan->sampleAfter(plan->first, /*place=*/0));
+}
+
 /// What the data does not say is kept from the weights that the run starts
 /// from.
 static safetensors::Metadata trainingNotesOf(const Program &program,
@@ -117,7 +151,7 @@ void Job::describe(const std::string &digests) {
   if (const WeightsFile *chosen = values->chosenFile())
     model.check(*chosen);
   const WeightsFile *stored =
-      resumed ? checkpoints.reader->parameters.get() : nullptr;
+      checkpoints.reader ? checkpoints.reader->parameters.get() : nullptr;
   if (stored)
     model.check(*stored);
   if (!options.save.empty() || !options.keepBest.empty() || checkpoints.store)
@@ -129,12 +163,19 @@ void Job::describe(const std::string &digests) {
            program.name,
            program.hyper.optimizer,
            program.globalBatch,
-           training.samples,
+           plan ? plan->samples : training.samples,
            options.recipe,
            {}};
   describeReplicas(program, index);
   if (resumed || checkpoints.store)
     index.identity = identifyRun(program, options, model, training, evaluation);
+  if (outerOptimizer)
+    outerOptimizer->describe(index.identity);
+  // Which site has rank 0 must not matter.
+  if (const OwnData *own = ownersOf(training))
+    index.identity.data = {{"--own-data", own->digest()}};
+  if (const OwnData *own = ownersOf(evaluation); own && options.tracksBest())
+    index.identity.evaluation = own->digest() + options.bestMetric.name;
   if (!scheduleTable.idleColumns.empty())
     std::fprintf(
         stderr,
@@ -148,7 +189,7 @@ void Job::describe(const std::string &digests) {
   hasStartWeights =
       index.identity.startWeights == resumed->index.identity.startWeights;
   resumption = compareRuns(*resumed, index, options);
-  if (isFinished())
+  if (isFinished() && !resumed->index.isRescue)
     refuseChanges(*resumed, resumption, options);
   for (const std::string &warning : resumption.warnings)
     std::fprintf(stderr, "warning: %s\n", warning.c_str());
@@ -161,9 +202,8 @@ void Job::openForThreads() {
   checkpoints = openCheckpoints(options, program);
   openInputs(SampleServer::newName());
   for (DataSet *data : {&training, &evaluation})
-    if (data->dataset)
-      data->dataset->compareHosts(program, data->dataset->introduction(),
-                                  *data);
+    divideData(*data, /*rank=*/0, [](const std::string &line) { return line; });
+  planSteps();
   describe();
   beacons = makeThreadBeacons(program.ranks());
 }
@@ -205,14 +245,16 @@ void Job::compareFiles(World &world) const {
   std::int64_t budget =
       std::max(options.data.checkedBytes, DataOptions::kQuickCheck);
   for (const DataSet *data : {&training, &evaluation})
-    if (data->isOnDisk && !data->dataset)
+    if (data->isOnDisk && !data->dataset && !options.ownData)
       compareDataFiles(world, *data, budget);
   compareStartValues(world, program, *values, budget);
 }
 
 void Job::openTogether(World &world, const Launch &launch,
                        const std::vector<std::string> &arguments) {
-  if (std::string obstacle = launch.obstacle(world.size); !obstacle.empty())
+  if (std::string obstacle =
+          launch.obstacle(sites ? sites->site->size : world.size);
+      !obstacle.empty())
     throw AgreedError(obstacle);
   if (world.size != program.ranks())
     throw AgreedError(
@@ -267,21 +309,34 @@ void Job::openTogether(World &world, const Launch &launch,
   });
   if (world.size > 1)
     compareFiles(world);
-  for (DataSet *data : {&training, &evaluation}) {
-    if (!data->dataset)
-      continue;
-    std::string all = agreeOnText(
-        world, concatenateTexts(world, data->dataset->introduction()));
-    together([&] { data->dataset->compareHosts(program, all, *data); });
-  }
+  for (DataSet *data : {&training, &evaluation})
+    together([&] {
+      divideData(*data, world.rank, [&](const std::string &line) {
+        return agreeOnText(world, concatenateTexts(world, line));
+      });
+    });
+  together([&] { planSteps(); });
   digests = concatenateTexts(world, digests);
   together([&] {
     if (world.rank == 0)
       describe(digests);
   });
+  if (sites) {
+    CheckpointIndex shared = index;
+    shared.isRescue = true;
+    text =
+        agreeOnText(world, world.rank == 0 ? dumpCheckpointIndex(shared) : "");
+    if (world.rank != 0)
+      index = parseCheckpointIndex(text, kIndexFile);
+  }
   beacons.resize(world.size);
   if (options.trains())
-    beacons[world.rank] = backend.processes->makeBeacon();
+    beacons[world.rank] = makeBeacon();
+}
+
+std::unique_ptr<Beacon> Job::makeBeacon() const {
+  std::unique_ptr<Beacon> inside = backend.processes->makeBeacon();
+  return sites ? sites->extend(std::move(inside)) : std::move(inside);
 }
 
 void Job::setSaver(Saver *to) {

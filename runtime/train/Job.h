@@ -10,9 +10,11 @@
 
 #include "base/Launch.h"
 #include "checkpoint/Saver.h"
+#include "comm/relay/Sites.h"
 #include "data/StartValues.h"
 #include "trace/Expected.h"
 #include "train/OptimizerStart.h"
+#include "train/OuterOptimizer.h"
 #include "train/Outputs.h"
 #include "train/Resumption.h"
 #include "train/ScheduleTable.h"
@@ -35,6 +37,11 @@ public:
   void openTogether(World &world, const Launch &launch,
                     const std::vector<std::string> &arguments);
 
+  /// All processes call this at the same point. The result may be null.
+  std::unique_ptr<Beacon> makeBeacon() const;
+  /// Returns who has which part of a data set under --own-data, or null.
+  const OwnData *ownersOf(const DataSet &data) const;
+
   /// Names the saver that `rescue` uses, or null before that is destroyed.
   void setSaver(Saver *to);
   /// Calls Saver::rescue if there is a saver. Any thread may call this.
@@ -53,6 +60,8 @@ public:
   /// True if the ranks are threads of this process.
   bool oneProcess = true;
   int ranksOnMachine = 1;
+  /// This is the world of the process if each site is a job, and else null.
+  Sites *sites = nullptr;
   std::optional<StartValues> values;
   /// Only a new run has this.
   std::optional<OptimizerStart> optimizerStart;
@@ -62,6 +71,8 @@ public:
   DataSet training, evaluation;
   /// The plan is absent when nothing is trained.
   std::optional<StepPlan> plan;
+  /// Only DiLoCo has this.
+  std::optional<OuterOptimizer> outerOptimizer;
   /// --debug-collectives compares with these; null without a certificate.
   std::unique_ptr<Expected> expected;
   RunCheckpoints checkpoints;
@@ -69,7 +80,7 @@ public:
   /// train.
   std::vector<std::unique_ptr<Beacon>> beacons;
   /// All checkpoints of the run say what `index` says. These three are filled
-  /// only in the process of rank 0.
+  /// only in the process of rank 0, but other sites get `index` too.
   CheckpointIndex index;
   Resumption resumption;
   HostState hostState;
@@ -89,6 +100,11 @@ private:
   /// `serverName` is the SampleServer's, for runs with a Dataset.
   void openInputs(const std::string &serverName,
                   const VariableFilter &needs = {});
+  /// `collect` gives the lines of all ranks for that of this one.
+  void
+  divideData(DataSet &data, int rank,
+             const std::function<std::string(const std::string &)> &collect);
+  void planSteps();
   /// Throws `AgreedError` if the processes have opened different inputs.
   void compareFiles(World &world) const;
   /// `digests` are results of ModelValues::digestsOfStages.
@@ -96,6 +112,7 @@ private:
 
   /// The sources of `evaluation` refer to these.
   DataOptions evaluationOptions;
+  std::map<const DataSet *, OwnData> owners;
   std::mutex saverMutex;
   Saver *saver = nullptr;
 };

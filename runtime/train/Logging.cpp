@@ -33,6 +33,11 @@ public:
   void onStepEnd(StepResult &result) override;
   void onLog(const StepFigures &figures) override;
   void onTrainEnd() override;
+  void onSitesLost() override {
+    run.sync->vote->drain();
+    while (std::optional<StepFigures> figures = run.sync->vote->takeFigures())
+      onLog(*figures);
+  }
   std::string onFault(const Fault &fault, const Replay &) override;
 
 private:
@@ -106,7 +111,10 @@ void Logging::greet() const {
       if (warned.insert(warning).second)
         std::fprintf(stderr, "warning: %s\n", warning.c_str());
   if (const auto &resumed = run.job.checkpoints.resumed)
-    std::printf("resumed '%s' after step %lld\n", resumed->path.c_str(),
+    std::printf("resumed %s after step %lld\n",
+                (resumed->index.isRescue ? "what the sites have saved"
+                                         : "'" + resumed->path + "'")
+                    .c_str(),
                 static_cast<long long>(resumed->index.state.step));
   for (const std::string &note : run.job.resumption.notes)
     std::printf("note: %s\n", note.c_str());
@@ -126,6 +134,16 @@ void Logging::onTrainBegin() {
   takenRoutes().reset();
   run.progress.emplace(!run.isLoggingRank(), /*rewrites=*/run.job.oneProcess,
                        *plan, tokensOfSample(program));
+  if (const auto &outer = run.job.outerOptimizer;
+      outer && run.isLoggingRank() && plan->first == 0) {
+    std::printf("outer step          %lld rounds of %lld steps, with rate %g "
+                "and momentum %g\n",
+                static_cast<long long>(outer->rounds),
+                static_cast<long long>(outer->period), outer->lr,
+                outer->momentum);
+    if (std::string warning = outer->judge(); !warning.empty())
+      std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  }
   if (run.isLoggingRank() && plan->samples % plan->batch != 0 &&
       !plan->isEndless)
     std::printf("each epoch leaves out %lld of %lld samples, which do not fill "

@@ -97,6 +97,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   addDataOptions(line, o.data);
 
   line.heading("Training");
+  line.toggle("--own-data",
+              "with --sync diloco or gossip: each site has its own samples "
+              "under --data and --eval-data, and they stay there",
+              o.ownData);
   line.integer("--epochs", "N", "passes over the data (default 1)", o.epochs, 0)
       .common("passes over the data (default 1)");
   line.integer("--steps", "N", "stop after step N of the whole run", o.steps, 0)
@@ -267,6 +271,9 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
     line.toggle("--libraries",
                 "print the versions of the libraries, in place of the run",
                 o.libraries);
+    line.toggle("--list-replicas",
+                "print the replica of each rank, in place of the run",
+                o.listsReplicas);
   }
   line.number(
       "--watchdog", "SECONDS",
@@ -330,6 +337,14 @@ static std::string epilogueOf(const Program &program) {
 void partita::checkOptions(const Options &options) {
   if (!options.data.path.empty() && options.data.synthetic)
     throw UsageError("--data and --synthetic exclude each other");
+  if (options.ownData && options.data.synthetic)
+    throw UsageError("--own-data and --synthetic exclude each other");
+  if (options.ownData && (!options.predict.empty() || options.asksForMetrics))
+    throw UsageError(
+        std::string(options.asksForMetrics ? "--callback metrics"
+                                           : "--predict") +
+        " would collect what the model makes of each site's samples, which "
+        "--own-data keeps there; predict with the trained model at the site");
   bool hasData = !options.data.path.empty() || options.data.synthetic;
   if (options.trains() && !hasData)
     throw UsageError("nothing to train on, expected --data DIR or "
@@ -428,6 +443,8 @@ static void checkAgainstProgram(const Options &options,
   if (options.gradientNorm && program.gossip && !program.directed.empty())
     throw UsageError("--grad-norm needs the mean gradient of the replicas, "
                      "which muon and adafactor do not keep; leave it out");
+  if (options.ownData && !program.gossip && program.ranks() > 1)
+    throw UsageError("--own-data needs replicas; compile with --sync diloco");
   if (options.channel == "nccl" && program.target != "cuda")
     throw UsageError("--channel: found 'nccl', expected mpi or threads; this "
                      "program was compiled for CPUs");
@@ -476,7 +493,7 @@ Options partita::parseOptions(int argc, const char *const *argv,
   if (!outcome.error.empty())
     throw UsageError(outcome.error);
   options.help = outcome.output;
-  if (!options.help.empty() || options.libraries)
+  if (!options.help.empty() || options.libraries || options.listsReplicas)
     return options;
   if (options.selfCheck) {
     checkAgainstProgram(options, program);

@@ -96,6 +96,8 @@ struct Options {
   /// "auto" or "off": whether ranks other than 0 use checkpoint files.
   std::string sharedFiles = "auto";
   std::string siteFolder;
+  /// True if replicas may have different samples; see OwnData.h.
+  bool ownData = false;
   std::string metrics;
   std::string tensorBoard;
   std::string status;
@@ -120,6 +122,8 @@ struct Options {
   bool checkKernels = false, autotune = false;
   /// Prints the versions of the libraries in place of a run.
   bool libraries = false;
+  /// Prints the replica of each rank in place of a run.
+  bool listsReplicas = false;
   /// A restart with a new plan costs this many seconds beside loading. If that
   /// is positive, the run stops once a lasting imbalance has cost as much.
   double rebalanceCost = 0;

@@ -7,6 +7,8 @@
 
 #include "train/Outputs.h"
 
+#include "base/Replicas.h"
+#include "checkpoint/Rescue.h"
 #include "io/Json.h"
 #include "io/TrainingNotes.h"
 
@@ -89,6 +91,9 @@ RunCheckpoints partita::openCheckpoints(const Options &options,
   if (result.store)
     result.store->continueFrom(search);
   result.resumed = std::move(search.found);
+  if (result.store && !path.empty() && hasOuterStep(program))
+    if (auto rescue = findRescue(options.checkpoint, result.start().step))
+      result.resumed = {result.resumed ? result.resumed->path : "", *rescue};
   return result;
 }
 

@@ -14,11 +14,12 @@
 #include "base/Replicas.h"
 #include "base/ServerGroups.h"
 #include "comm/group/SilentCommunicator.h"
+#include "comm/relay/Sites.h"
 #include "device/stream/HostArena.h"
 #include "train/RankParts.h"
+#include "train/Vote.h"
 
 #include <algorithm>
-#include <numeric>
 
 using namespace partita;
 
@@ -92,19 +93,10 @@ Communicator &Rank::communicator(std::initializer_list<const char *> axes) {
   return make(groupAlong(grid(), index, indices));
 }
 
-/// No message leaves a replica, so sites of DiLoCo share no communicator.
-static std::vector<int> ranksOfPipeline(const Program &program, int rank) {
-  if (hasOuterStep(program))
-    return ranksOfReplica(program, replicaOf(program, rank));
-  std::vector<int> ranks(program.ranks());
-  std::iota(ranks.begin(), ranks.end(), 0);
-  return ranks;
-}
-
 // One group serves every pair. A backend connects only those that exchange
 // messages.
 Pipe::Pipe(Rank &rank)
-    : Pipe(rank.make(ranksOfPipeline(rank.parts.program, rank.index)),
+    : Pipe(rank.make(ranksOfModel(rank.parts.program, rank.index)),
            rank.compute, rank.comm, rank.arena, rank.observer) {
   rank.parts.pipe = this;
   numberPeersInJob();
@@ -137,6 +129,12 @@ Communicator &Rank::withServers(std::initializer_list<const char *> axes,
 }
 
 Communicator &Rank::make(const std::vector<int> &members) {
+  if (auto *sites = dynamic_cast<Sites *>(&parts.world);
+      sites && !sites->areHere(members))
+    throw AgreedError(
+        "this model evaluates or predicts with the samples of several sites "
+        "together, which needs more than ssh between them; give --relay off on "
+        "hosts that reach each other");
   std::optional<RankLog::Doing> doing;
   if (parts.observer) {
     parts.observer->connectsTo(members);

@@ -13,6 +13,7 @@
 #include "train/AssumptionGuard.h"
 #include "train/GradientGuard.h"
 #include "train/Job.h"
+#include "train/LabelSums.h"
 #include "train/RankParts.h"
 #include "train/Report.h"
 #include "train/StepRunner.h"
@@ -83,8 +84,12 @@ struct RankContext {
   /// This is null unless a step may be issued before the last one is done.
   std::unique_ptr<Readback> readback;
   LabelCounts trainingLabels, evaluationLabels;
+  /// This takes the place of the first if labels are counted in each step.
+  std::optional<LabelSums> labelSums;
 
   RunState state;
+  /// This many steps have been begun and are not done.
+  int openSteps = 0;
   Fault fault;
   /// All ranks know this at once; see CallerLink.h.
   bool hasCallerFailed = false;

@@ -73,8 +73,14 @@ static void scanLabels(RankContext &run) {
   const Job &job = run.job;
   auto scan = [&](LabelCounts &counts, const DataSet &data, std::int64_t places,
                   const LabelCounts::Order &order) {
-    run.signal =
-        counts.scan(run.program, data, places, order, run.world, run.log);
+    if (!job.options.ownData) {
+      run.signal =
+          counts.scan(run.program, data, places, order, run.world, run.log);
+      return;
+    }
+    counts.scan(run.program, data, places, order,
+                *job.backend.makeThreadWorlds(1, job.failure).front(), run.log);
+    run.agree();
   };
   auto inFileOrder = [](std::int64_t place) { return place; };
   if (job.plan && !countsLabelsPerStep(run.program, job.training)) {
@@ -120,8 +126,14 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
   // A start that is refused must leave the metrics of the run as they are.
   if (run.isFirst())
     run.metrics.emplace(job.options, run.state.step);
-  if (job.plan)
-    runTrainingLoop(run, callbacks);
-  notify(callbacks, &Callback::onSave);
+  try {
+    if (job.plan)
+      runTrainingLoop(run, callbacks);
+    notify(callbacks, &Callback::onSave);
+  } catch (const SitesLost &) {
+    if (job.plan && run.openSteps == 0)
+      notify(callbacks, &Callback::onSitesLost);
+    throw;
+  }
   notify(callbacks, &Callback::onRunEnd);
 }

@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "device/stream/AtOnceStream.h"
 #include "io/File.h"
 #include "text/PreferenceNames.h"
 #include "train/Callback.h"
@@ -56,7 +57,8 @@ void Reference::provide(const DataSet &data) {
   if (run.isFirst()) {
     RankLog::Doing doing(run.log, Activity::files);
     name = std::string(dpo::kReference) + "." + digestOfData(program, data);
-    isKept = load(name, table);
+    // The table of a site stays there, so it is measured at every start.
+    isKept = !options.ownData && load(name, table);
     obstacle = isKept ? "" : findObstacle(data);
   }
   {
@@ -75,7 +77,7 @@ void Reference::provide(const DataSet &data) {
   // Ranks that are threads share one table.
   if (run.isFirst() || !run.job.oneProcess)
     std::copy(table.begin(), table.end(), data.reference->begin());
-  if (run.isFirst())
+  if (run.isFirst() && !options.ownData)
     run.job.referenceState.add(name, viewOf(*data.reference));
   RankLog::Doing doing(run.log, Activity::ranks);
   run.world.barrier();
@@ -83,7 +85,7 @@ void Reference::provide(const DataSet &data) {
 
 bool Reference::load(const std::string &name, std::vector<float> &table) const {
   const std::optional<Checkpoint> &resumed = run.job.checkpoints.resumed;
-  if (!resumed)
+  if (!resumed || resumed->path.empty())
     return false;
   Safetensors file(joinPath(resumed->path, kOptimizerFile));
   const ArrayView *kept = file.find(name);
@@ -125,22 +127,30 @@ void Reference::compute(const DataSet &data, std::vector<float> &table) {
   run.steps->refresh();
   std::vector<double> sums(table.size());
   std::int64_t width = ratios.dims[1], firstRow = 0;
+  const Dims rows = rowsWithSamples(run, data);
   auto keep = [&](std::int64_t counting) {
     if (std::vector<float> values = countedValuesOf(run, ratios, counting);
         !values.empty()) {
       Tile tile = tileOf(program, ratios, run.world.rank);
       for (std::int64_t i = 0; i < std::int64_t(values.size()); ++i)
-        sums[(firstRow + tile.start[0] + i / tile.size[1]) * width +
+        sums[(firstRow + indexAmong(rows, tile.start[0] + i / tile.size[1])) *
+                 width +
              tile.start[1] + i % tile.size[1]] = values[i];
     }
-    firstRow += counting;
+    firstRow += std::int64_t(rows.size());
   };
   forEachBatch(run, data, "eval", &RankProgram::eval,
                batchesPerMeeting(program), keep);
   RankLog::Doing doing(run.log, Activity::ranks);
   constexpr std::size_t kChunk = 1 << 20;
-  for (std::size_t at = 0; at < sums.size(); at += kChunk)
-    run.world.sum(&sums[at], int(std::min(kChunk, sums.size() - at)));
+  AtOnceStream stream(run.rank.device);
+  if (const OwnData *own = run.job.ownersOf(data))
+    run.world.communicator(own->own().ranks)
+        ->allReduce(stream, sums.data(), std::int64_t(sums.size()),
+                    Reduction::sum);
+  else
+    for (std::size_t at = 0; at < sums.size(); at += kChunk)
+      run.world.sum(&sums[at], int(std::min(kChunk, sums.size() - at)));
   std::transform(sums.begin(), sums.end(), table.begin(),
                  [](double sum) { return float(sum); });
 }

@@ -12,6 +12,7 @@
 
 #include "train/RunProgram.h"
 
+#include "base/Replicas.h"
 #include "base/Signals.h"
 #include "base/TableCheck.h"
 #include "train/RankRun.h"
@@ -111,19 +112,26 @@ static int runAsProcess(const std::string &executable, Job &job,
   try {
     // Processes of a large job start at different times.
     constexpr double kStartFactor = 2;
+    std::vector<int> ranks = ranksByDevice(job.program);
+    std::optional<Sites::Layout> layout = Sites::Layout::fromEnvironment(ranks);
     supervisor.limitJoining(kStartFactor * job.options.watchdog, [&] {
-      world = processes.joinAs
-                  ? processes.joinAs(ranksByDevice(job.program), failure)
-                  : processes.join(failure);
+      world = processes.joinAs ? processes.joinAs(ranks, failure)
+                               : processes.join(failure);
       world->barrier();
     });
+    if (layout) {
+      auto sites = std::make_unique<Sites>(*layout, std::move(world),
+                                           kRelaySocket, failure);
+      job.sites = sites.get();
+      world = std::move(sites);
+    }
     job.openTogether(*world, launch, arguments);
     signals.emplace().onBusError([&] { supervisor.reportBusError(); });
     int localRank = processes.localRank();
     log = std::make_unique<RankLog>(world->rank, job.program.workers());
     std::unique_ptr<Beacon> beacon;
     if (job.options.watchdog > 0 && world->size > 1)
-      beacon = processes.makeBeacon();
+      beacon = job.makeBeacon();
     watchdog = supervisor.startWatchdog({log.get()}, std::move(beacon));
     superviseRank(supervisor, job, checks, *world, localRank, *log);
     supervisor.liftLimit();
@@ -138,7 +146,8 @@ static int runAsProcess(const std::string &executable, Job &job,
   }
   if (failure.raised()) {
     bool agreed = failure.rank() < 0 && world;
-    if (!agreed || world->rank == 0)
+    // The launcher reports a lost site.
+    if (!agreed || (world->rank == 0 && !supervisor.hasLostSites))
       supervisor.print(failure.rank(), failure.message());
     if (!agreed && log)
       supervisor.leaveCalls({log.get()});
@@ -213,6 +222,11 @@ int partita::runProgramOn(int argc, char **argv, const Program &program,
       return 0;
     }
     checkTables(program);
+    if (options.listsReplicas) {
+      for (int rank = 0; speaks && rank < program.ranks(); ++rank)
+        std::printf("%d\n", replicaOf(program, rank));
+      return 0;
+    }
     if (launch && !launch->isJoinable)
       throw Error(launch->obstacle());
     if (launch && launch->size != 1 && !backend.processes)

@@ -8,12 +8,14 @@
 #include "train/SiteState.h"
 
 #include "base/Replicas.h"
+#include "checkpoint/Rescue.h"
 #include "io/Digest.h"
 #include "train/Job.h"
 #include "train/Vote.h"
 
 #include <cstring>
 #include <filesystem>
+#include <numeric>
 
 using namespace partita;
 namespace fs = std::filesystem;
@@ -94,9 +96,13 @@ void SiteState::forChunks(const Array &array, bool writes,
   }
 }
 
-std::string SiteState::nameOf(std::int64_t step, int of) const {
-  return joinPath(nameOfStep(step), "replica-" + std::to_string(of) + "-" +
-                                        std::to_string(place) + ".safetensors");
+static std::string folderOf(std::int64_t step, bool isRescue) {
+  return isRescue ? kRescueFolder : nameOfStep(step);
+}
+
+std::string SiteState::nameOf(int of) const {
+  return "replica-" + std::to_string(of) + "-" + std::to_string(place) +
+         ".safetensors";
 }
 
 //===----------------------------------------------------------------------===//
@@ -111,7 +117,8 @@ std::string SiteState::listCheckpointsOfRun() const {
   return agreeOnText(world, names);
 }
 
-FileChecksum SiteState::write(OuterState &outer, const RunState &run) const {
+FileChecksum SiteState::write(OuterState &outer, const RunState &run,
+                              bool isRescue) const {
   std::vector<Array> arrays = arraysOf(outer);
   SafetensorsWriter writer;
   for (const Array &array : arrays)
@@ -124,8 +131,15 @@ FileChecksum SiteState::write(OuterState &outer, const RunState &run) const {
   writer.note("sent_begin", std::to_string(sent.begin));
   writer.note("sent_end", std::to_string(sent.end));
   writer.note("updates", std::to_string(run.updates));
-  makeFolder(joinPath(folder, nameOfStep(run.step)));
-  writer.begin(joinPath(folder, nameOf(run.step, replica)));
+  if (isRescue) {
+    writer.note("is_exchanged", outer.isExchanged ? "1" : "0");
+    writer.note("exchanges", std::to_string(outer.progress.exchanges));
+    writer.note("latest_begin", std::to_string(outer.progress.latest.begin));
+    writer.note("latest_end", std::to_string(outer.progress.latest.end));
+  }
+  std::string parent = joinPath(folder, folderOf(run.step, isRescue));
+  makeFolder(parent);
+  writer.begin(joinPath(parent, nameOf(replica)));
   Checksummer sum;
   std::string header = writer.header();
   sum.add(header.data(), header.size());
@@ -139,14 +153,12 @@ FileChecksum SiteState::write(OuterState &outer, const RunState &run) const {
   return sum.result();
 }
 
-void SiteState::save(OuterState &outer, RunState &run) {
-  if (job.options.checkpoint.empty() ||
-      listCheckpointsOfRun().find(nameOfStep(run.step) + '\n') !=
-          std::string::npos)
-    return;
+void SiteState::writeTogether(World &group, const std::vector<int> &ranks,
+                              OuterState &outer, RunState &run,
+                              bool isRescue) const {
   FileChecksum own;
   try {
-    own = write(outer, run);
+    own = write(outer, run, isRescue);
   } catch (const Error &error) {
     std::fprintf(stderr,
                  "warning: %s: %s; after a resume from step %lld, replica %d "
@@ -158,22 +170,48 @@ void SiteState::save(OuterState &outer, RunState &run) {
   std::string text(reinterpret_cast<const char *>(&own.bytes),
                    sizeof(own.bytes));
   text += own.hash;
-  auto all = world.gather(text.data(), text.size());
+  auto all = group.gather(text.data(), text.size());
   run.siteFiles.assign(countReplicas(program), {});
   for (int each = 0; each < int(all.size()); ++each) {
-    FileChecksum &file = run.siteFiles[replicaOf(program, each)].emplace_back();
+    FileChecksum &file =
+        run.siteFiles[replicaOf(program, ranks[each])].emplace_back();
     const auto *bytes = reinterpret_cast<const char *>(all[each].data());
     std::memcpy(&file.bytes, bytes, sizeof(file.bytes));
     file.hash.assign(bytes + sizeof(file.bytes), bytes + all[each].size());
   }
 }
 
-void SiteState::prune() {
+void SiteState::save(OuterState &outer, RunState &run) {
+  if (job.options.checkpoint.empty() ||
+      listCheckpointsOfRun().find(nameOfStep(run.step) + '\n') !=
+          std::string::npos)
+    return;
+  std::vector<int> ranks(world.size);
+  std::iota(ranks.begin(), ranks.end(), 0);
+  writeTogether(world, ranks, outer, run, /*isRescue=*/false);
+}
+
+void SiteState::rescue(OuterState &outer, const RunState &run) {
+  World &site = *job.sites->site;
+  CheckpointIndex index = job.index;
+  index.state = run;
+  index.isRescue = true;
+  writeTogether(site, job.sites->neighbours, outer, index.state,
+                /*isRescue=*/true);
+  // Hosts may share --site-dir, but not their working directories.
+  if (site.rank == 0)
+    writeFile(kRescueFile, dumpCheckpointIndex(index));
+  site.barrier();
+}
+
+void SiteState::prune(std::int64_t step) {
   if (job.options.checkpoint.empty())
     return;
   std::string kept = listCheckpointsOfRun();
   // Other ranks of the host are removing the same files.
   std::error_code ignored;
+  if (kept.find(nameOfStep(step)) != std::string::npos)
+    fs::remove_all(joinPath(folder, kRescueFolder), ignored);
   if (isFolder(folder))
     for (const fs::path path : listCheckpoints(folder))
       if (kept.find(path.filename().string() + '\n') == std::string::npos)
@@ -193,7 +231,8 @@ std::string SiteState::find(const CheckpointIndex &index, int of) const {
   for (const std::string &each :
        {folder, joinPath(resumed, kSitesFolder),
         joinPath(joinPath(resumed, ".."), kSitesFolder)}) {
-    std::string path = joinPath(each, nameOf(index.state.step, of));
+    std::string path = joinPath(
+        joinPath(each, folderOf(index.state.step, index.isRescue)), nameOf(of));
     try {
       if (fileExists(path) &&
           Safetensors(path).metadata().at("layout") == layout &&
@@ -233,7 +272,14 @@ void SiteState::read(const std::string &path, bool keepsErrors,
   auto number = [&](const char *key) {
     return std::stoll(file.metadata().at(key));
   };
-  bool keepsPeriod = file.metadata().at("period") == period;
+  // Survivors stop at different places of the period.
+  bool isRescue = file.metadata().count("exchanges") > 0;
+  bool keepsPeriod = !isRescue && file.metadata().at("period") == period;
+  if (isRescue) {
+    outer.isExchanged = number("is_exchanged") != 0;
+    outer.progress = {number("exchanges"),
+                      {number("latest_begin"), number("latest_end")}};
+  }
   for (const Array &array : arraysOf(outer))
     if ((array.name != kErrors || (keepsErrors && keepsPeriod)) &&
         (array.name != kBase || keepsPeriod))
@@ -249,11 +295,45 @@ void SiteState::read(const std::string &path, bool keepsErrors,
   if (keepsPeriod || std::exchange(outer.underWay, -1) < 0)
     return;
   Range sent{number("sent_begin"), number("sent_end")};
-  outer.ofOtherPeriod = {sent, std::vector<float>(sent.size())};
+  outer.unapplied = {sent, std::vector<float>(sent.size())};
   if (sent.size() > 0)
     file.all().at(kBase).read(
         /*first=*/0, sent.size(), DType::f32,
-        reinterpret_cast<std::byte *>(outer.ofOtherPeriod->base.data()));
+        reinterpret_cast<std::byte *>(outer.unapplied->base.data()));
+}
+
+// An exchange ends nowhere before it has begun everywhere, so no survivor is
+// more than one behind.
+void SiteState::catchUp(const std::vector<int> &origins, OuterState &outer,
+                        CodedMean &link) const {
+  using Progress = OuterState::Progress;
+  std::map<int, Progress> all = {{replica, std::exchange(outer.progress, {})}};
+  PeerMessages messages;
+  for (int other = 0; other < int(origins.size()); ++other)
+    for (bool sends : {false, true})
+      if (other != replica && origins[other] >= 0)
+        messages.push_back({sends, other, &all[sends ? replica : other],
+                            DType::u8, sizeof(Progress)});
+  link.transfer(std::exchange(messages, {}));
+  auto [giver, best] = *std::max_element(
+      all.begin(), all.end(), [](const auto &a, const auto &b) {
+        return a.second.exchanges < b.second.exchanges;
+      });
+  Range range = best.latest.within({0, shards.elements()});
+  bool gives = replica == giver;
+  for (const auto &[taker, progress] : all)
+    if (progress.exchanges < best.exchanges && (gives || taker == replica))
+      for (std::vector<float> *values : {&outer.shared, &outer.momentum})
+        messages.push_back({gives, gives ? taker : giver,
+                            values->data() + range.begin, DType::f32,
+                            range.size()});
+  link.transfer(messages);
+  // A difference that has reached nobody is part of the next one. The ranks of
+  // a replica apply together, also where there is nothing to apply.
+  bool hasArrived = std::exchange(outer.isExchanged, true) ||
+                    all[replica].exchanges < best.exchanges;
+  if (!hasArrived || !outer.unapplied)
+    outer.unapplied = OuterState::Unapplied();
 }
 
 void SiteState::handOn(const std::vector<int> &origins, OuterState &outer,
@@ -281,8 +361,6 @@ void SiteState::handOn(const std::vector<int> &origins, OuterState &outer,
                 [&](const Array &, Range chunk, std::byte *bytes) {
                   pass(bytes, array.type, chunk.size());
                 });
-  // The run counts the traffic of its steps.
-  link.sentBytes = 0;
 }
 
 SiteState::Origin SiteState::load(const CheckpointIndex &index,
@@ -314,7 +392,13 @@ SiteState::Origin SiteState::load(const CheckpointIndex &index,
           "note: replica %d has no state of its own for this checkpoint, "
           "and starts from the shared parameters\n",
           each);
-  if (!joining.empty())
-    handOn(origins, outer, run, link);
+  acrossSites(world, [&] {
+    if (index.isRescue && origins[replica] >= 0)
+      catchUp(origins, outer, link);
+    if (!joining.empty())
+      handOn(origins, outer, run, link);
+  });
+  // The run counts the traffic of its steps.
+  link.sentBytes = 0;
   return origins[replica] < 0 ? Origin::otherReplica : Origin::ownFile;
 }

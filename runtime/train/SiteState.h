@@ -32,12 +32,20 @@ struct OuterState {
   /// shared parameters are new already when they are saved.
   int underWay = -1;
   std::vector<float> base;
-  /// The same of a checkpoint whose fragments were cut in another way.
+  /// This is false until the exchange of that fragment has succeeded.
+  bool isExchanged = true;
+  /// This job has completed so many exchanges of any elements, the last of
+  /// `latest`.
+  struct Progress {
+    std::int64_t exchanges = 0;
+    Range latest;
+  } progress;
+  /// A resumed replica applies a fragment at once if its turn will not come.
   struct Unapplied {
     Range range;
     std::vector<float> base;
   };
-  std::optional<Unapplied> ofOtherPeriod;
+  std::optional<Unapplied> unapplied;
 };
 
 /// All ranks make and use theirs together, while their streams are idle.
@@ -49,8 +57,11 @@ public:
   /// Writes this rank's file for the checkpoint of `run`, unless that exists,
   /// and lists the files of all ranks there. A failure is a warning.
   void save(OuterState &outer, RunState &run);
-  /// Removes the files whose checkpoints are gone.
-  void prune();
+  /// Writes the files and the index of this site alone; see Rescue.h.
+  void rescue(OuterState &outer, const RunState &run);
+  /// Removes the files whose checkpoints are gone, and a rescue once `step` has
+  /// a checkpoint.
+  void prune(std::int64_t step);
 
   /// Where a rank has got its state from. From another replica it gets all but
   /// the parameters and the base.
@@ -75,16 +86,24 @@ private:
   std::vector<Array> arraysOf(OuterState &outer) const;
   /// Calls `visit` for each chunk, which is read before or written afterwards.
   void forChunks(const Array &array, bool writes, const Visit &visit) const;
-  std::string nameOf(std::int64_t step, int replica) const;
+  std::string nameOf(int replica) const;
   /// Returns the names of rank 0's checkpoints, each followed by a newline.
   std::string listCheckpointsOfRun() const;
-  FileChecksum write(OuterState &outer, const RunState &run) const;
+  FileChecksum write(OuterState &outer, const RunState &run,
+                     bool isRescue) const;
+  /// Has the `ranks` of `group` write their files, and lists these in `run` on
+  /// the first.
+  void writeTogether(World &group, const std::vector<int> &ranks,
+                     OuterState &outer, RunState &run, bool isRescue) const;
   /// Returns the path of this rank's intact file of a replica, or "".
   std::string find(const CheckpointIndex &index, int replica) const;
   /// Returns for each replica the one whose state it continues, or -1.
   std::vector<int> agreeOnOrigins(int found) const;
   void read(const std::string &path, bool keepsErrors, OuterState &outer,
             RunState &run) const;
+  /// Completes the exchange that only some survivors have seen the end of.
+  void catchUp(const std::vector<int> &origins, OuterState &outer,
+               CodedMean &link) const;
   void handOn(const std::vector<int> &origins, OuterState &outer, RunState &run,
               CodedMean &link) const;
 

@@ -13,15 +13,28 @@
 
 using namespace partita;
 
+/// An epoch keeps its length while sites come and go, and so does the schedule.
+static std::int64_t samplesOfEpoch(const OwnData &own, std::int64_t batch,
+                                   const RunState &start) {
+  bool areKnown = std::all_of(own.owners.begin(), own.owners.end(),
+                              [&](const OwnData::Owner &each) {
+                                return start.drawn.count(each.digest) > 0;
+                              });
+  return areKnown ? std::max(start.samplesOfEpoch, batch)
+                  : own.batchesOfPass(&OwnData::Owner::places) * batch;
+}
+
 StepPlan::StepPlan(const Options &options, const DataSet &data,
-                   std::int64_t batch, const RunState &start)
-    : samples(data.samples), batch(batch), perEpoch(samples / batch),
-      first(start.step),
+                   std::int64_t batch, const RunState &start,
+                   const OwnData *own)
+    : samples(own ? samplesOfEpoch(*own, batch, start) : data.samples),
+      batch(batch), perEpoch(samples / batch), first(start.step),
       last(std::max(first, options.steps.value_or(INT64_MAX))),
       isEndless(data.isEndless), options(options),
       shuffles(options.data.shuffle && data.batchRows == 0),
       origin(start.position),
-      rest(std::max<std::int64_t>(0, samples - origin.sample) / batch) {
+      rest(std::max<std::int64_t>(0, samples - origin.sample) / batch),
+      own(own), drawnAtStart(start.drawn) {
   if (data.batchRows > 0 && batch % data.batchRows != 0)
     throw Error(data.name + " makes batches of " +
                 std::to_string(data.batchRows) + ", and a step takes " +
@@ -54,8 +67,32 @@ DataPosition StepPlan::positionAfter(std::int64_t done) const {
   return {origin.epoch + 1 + done / perEpoch, done % perEpoch * batch};
 }
 
+std::int64_t StepPlan::drawnAfter(std::int64_t done,
+                                  const OwnData::Owner &owner) const {
+  auto before = drawnAtStart.find(owner.digest);
+  return (before == drawnAtStart.end() ? 0 : before->second) +
+         (done - first) * std::int64_t(owner.places.size());
+}
+
+void StepPlan::advance(RunState &state) const {
+  state.position = positionAfter(state.step);
+  if (!own)
+    return;
+  state.samplesOfEpoch = samples;
+  for (const OwnData::Owner &owner : own->owners)
+    state.drawn[owner.digest] = drawnAfter(state.step, owner);
+}
+
 std::int64_t StepPlan::sampleAfter(std::int64_t done,
                                    std::int64_t place) const {
+  if (own) {
+    const OwnData::Owner &owner = own->own();
+    auto [pass, at] =
+        std::div(drawnAfter(done, owner) + indexAmong(owner.places, place),
+                 owner.samples);
+    return pass * owner.samples +
+           SampleOrder(options.seed, pass, owner.samples, shuffles).at(at);
+  }
   DataPosition position = positionAfter(done);
   SampleOrder order(options.seed, position.epoch, samples, shuffles);
   return position.epoch * samples + order.at(position.sample + place);

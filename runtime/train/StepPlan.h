@@ -16,6 +16,7 @@
 #include "checkpoint/Index.h"
 #include "data/Samples.h"
 #include "train/Options.h"
+#include "train/OwnData.h"
 
 namespace partita {
 
@@ -23,7 +24,10 @@ class StepPlan {
 public:
   /// Throws `Error` if steps are asked for and the samples fill no batch.
   StepPlan(const Options &options, const DataSet &data, std::int64_t batch,
-           const RunState &start);
+           const RunState &start, const OwnData *own);
+
+  /// Moves `state` to where the data stands after its step.
+  void advance(RunState &state) const;
 
   /// Where the step begins that follows `done` steps of the whole run.
   DataPosition positionAfter(std::int64_t done) const;
@@ -38,6 +42,7 @@ public:
   /// earlier epoch: the number by which augmentation is drawn.
   std::int64_t sampleAfter(std::int64_t done, std::int64_t place) const;
 
+  /// Under --own-data, `samples` are those that all sites read in an epoch.
   const std::int64_t samples, batch, perEpoch;
   /// Steps of the whole run that are done at the start and at the end.
   const std::int64_t first;
@@ -52,6 +57,11 @@ private:
   const DataPosition origin;
   /// Steps that are left of the origin's epoch.
   const std::int64_t rest;
+  /// This is null without --own-data.
+  const OwnData *const own;
+  const std::map<std::string, std::int64_t> drawnAtStart;
+
+  std::int64_t drawnAfter(std::int64_t done, const OwnData::Owner &owner) const;
 };
 
 } // namespace partita

@@ -161,6 +161,7 @@ void StepRunner::dropLoader() {
 Loader &StepRunner::trainingLoader() {
   std::int64_t perStep = batches.count();
   if (!loader) {
+    firstLoadedStep = rank.stepIndex;
     std::int64_t done = rank.stepIndex - 1;
     auto idOf = [this, perStep, done](std::int64_t index, std::int64_t place) {
       // Inputs that only predictions read may have rows outside the batch.
@@ -176,10 +177,12 @@ Loader &StepRunner::trainingLoader() {
   return *loader;
 }
 
-LabelTally StepRunner::tallyLabels() {
+LabelTally StepRunner::tallyLabels(std::int64_t step) {
   RankLog::Doing doing(log, Activity::data);
-  return hasInputs && !readError ? trainingLoader().tallyOfStep()
-                                 : LabelTally();
+  if (!hasInputs || readError)
+    return {};
+  Loader &from = trainingLoader();
+  return from.tallyOfStep(step - firstLoadedStep);
 }
 
 void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {

@@ -51,8 +51,9 @@ public:
 
   /// Names the samples of the steps up to `lastStep`.
   void trainOn(const DataSet &data, SampleLookup order, std::int64_t lastStep);
-  /// Returns Loader::tallyOfStep for step Rank::stepIndex, before it is issued.
-  LabelTally tallyLabels();
+  /// Returns Loader::tallyOfStep for a step of the run, before Rank::stepIndex
+  /// is issued.
+  LabelTally tallyLabels(std::int64_t step);
   /// Issues step Rank::stepIndex, which follows the one issued last unless the
   /// loader was dropped in between. Returns the error if its samples could not
   /// be read. The rank then takes part on zeros, because the others wait for
@@ -124,7 +125,7 @@ private:
 
   const DataSet *training = nullptr;
   SampleLookup sampleAfter;
-  std::int64_t lastStep = 0;
+  std::int64_t firstLoadedStep = 0, lastStep = 0;
   std::unique_ptr<Loader> loader;
   /// Why the loader has failed, if it has.
   std::optional<std::string> readError;

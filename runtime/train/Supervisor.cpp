@@ -35,6 +35,9 @@ void Supervisor::reportBusError() {
 }
 
 int Supervisor::conclude(bool isFirst) const {
+  // mpirun would blame this site, and the launcher misses the status anyway.
+  if (hasLostSites)
+    return 0;
   int code = failure.raised() ? 1 : signal ? 128 + signal : 0;
   if (isFirst && !halted)
     writeStatus(job.options, code, stepsDone, failure.message(), job.findings);
@@ -46,6 +49,9 @@ void Supervisor::noteException(int rank) {
     throw;
   } catch (const JobEnded &) {
     // The rank that failed has told `failure`.
+  } catch (const SitesLost &error) {
+    halted = hasLostSites = true;
+    failure.raise(-1, error.what());
   } catch (const AgreedError &error) {
     failure.raise(-1, error.what());
   } catch (const std::bad_alloc &) {
@@ -120,10 +126,12 @@ Supervisor::startWatchdog(const std::vector<RankLog *> &logs,
     return nullptr;
   return std::make_unique<Watchdog>(
       job.options.watchdog, logs, job.program.ranks(), std::move(beacon),
-      /*hasLauncher=*/!job.oneProcess, [this, logs](const std::string &why) {
+      /*hasLauncher=*/!job.oneProcess,
+      [this, logs](const std::string &why) {
         job.rescue();
         endHalted(why, logs);
-      });
+      },
+      [this] { return job.sites && job.sites->endpoint.isCutOff(); });
 }
 
 void Supervisor::endHalted(const std::string &why,
@@ -147,6 +155,17 @@ void Supervisor::endHalted(const std::string &why,
   }
   print(-1, text);
   leaveCalls(logs);
+  if (job.sites) {
+    // If the fault is at another site, this one can still save its work.
+    job.sites->endpoint.sever();
+    std::unique_lock<std::mutex> lock(mutex);
+    do
+      if (allStopped.wait_for(
+              lock, std::chrono::duration<double>(job.options.watchdog),
+              [this] { return running == 0; }))
+        return;
+    while (logs.front()->status().activity == Activity::files);
+  }
   endProcess();
 }
 

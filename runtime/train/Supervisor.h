@@ -56,8 +56,9 @@ public:
   /// The first rank of this process sets these two when it ends.
   std::atomic<std::int64_t> stepsDone{0};
   int signal = 0;
-  /// True if the watchdog has ended the job.
+  /// True if the watchdog or the loss of a site has ended the job.
   std::atomic<bool> halted{false};
+  bool hasLostSites = false;
 
 private:
   /// Ends the job on all ranks. The watchdog's thread calls this.

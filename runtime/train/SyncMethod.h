@@ -29,10 +29,14 @@ class SyncMethod {
 public:
   /// The defaults hold where all ranks train one model.
   struct Traits {
-    /// True if the gradient norm that a step computes is that of the whole job.
-    bool hasGlobalNorm = true;
+    const char *name = "";
     /// Snapshots between checkpoints are at least so many seconds apart.
     double snapshotSeconds = 0.5;
+    /// True if each replica saves its own state. No snapshot is kept then, and
+    /// only all replicas together know the model.
+    bool savesAtSites = false;
+    /// True if the gradient norm that a step computes is that of the whole job.
+    bool hasGlobalNorm = true;
     /// Messages use these words for what only holds on the replica of rank 0,
     /// and for what holds inside each replica.
     const char *ofFirstReplica = "", *ofEachReplica = "";
@@ -77,7 +81,9 @@ public:
   /// `state`.
   virtual void saveAtSites(RunState & /*state*/) {}
   /// Removes that for the checkpoints that are gone.
-  virtual void pruneSites() {}
+  virtual void pruneSites(const RunState & /*state*/) {}
+  /// Saves this site's replicas as they are, after another site has been lost.
+  virtual void rescue(const RunState & /*state*/) {}
   /// Calls `work` while the arenas hold the parameters for a checkpoint, for
   /// which nothing is sent between replicas.
   virtual void withCheckpointed(const std::function<void()> &work) { work(); }

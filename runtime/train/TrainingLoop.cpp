@@ -8,9 +8,7 @@
 #include "train/TrainingLoop.h"
 
 #include "base/Clock.h"
-#include "base/Replicas.h"
 #include "base/Signals.h"
-#include "device/stream/AtOnceStream.h"
 
 #include <algorithm>
 #include <cmath>
@@ -34,6 +32,7 @@ private:
   /// Returns true if the step after the next may be issued along with it.
   bool mayIssueAhead() const;
   StepResult step(bool issuesAhead);
+  void endStep(StepResult &result);
   void issueStep();
   void awaitStep(StepResult &result);
   /// Returns the mean weight of the labels of the step that is issued next.
@@ -65,11 +64,7 @@ private:
   };
   /// These are the figures that this rank has. Program::unscale is the last.
   std::vector<Number> numbers;
-  /// These are the workers of this rank's replica, if they count their labels
-  /// in every step.
-  std::unique_ptr<Communicator> counters;
-  /// This many steps have been issued and are not done.
-  int openSteps = 0;
+  int &openSteps = run.openSteps;
   bool warnedOfIgnoredBatch = false;
   Clock::time_point start;
   /// Earlier processes of the run have trained for this long.
@@ -100,7 +95,7 @@ void TrainingLoop::train() {
     StopRequest agreed =
         vote.endStep(state.step, {result.loss, result.gradientNorm,
                                   double(run.fault.step <= state.step)});
-    notify(callbacks, &Callback::onStepEnd, result);
+    endStep(result);
     logFigures();
     double stepSeconds = secondsSince(result.start);
     if (StepControl due = controlAfter(state.step, agreed); due.pauses) {
@@ -115,6 +110,20 @@ void TrainingLoop::train() {
   run.closing.seconds = secondsSince(start);
   run.closing.waitedSeconds = run.waitedSeconds() - waitedBefore;
   notify(callbacks, &Callback::onTrainEnd);
+}
+
+void TrainingLoop::endStep(StepResult &result) {
+  // The step counts even if a site is lost now, so all callbacks must hear of
+  // it.
+  bool isLost = false;
+  for (const std::unique_ptr<Callback> &callback : callbacks)
+    try {
+      callback->onStepEnd(result);
+    } catch (const SitesLost &) {
+      isLost = true;
+    }
+  if (isLost)
+    throw SitesLost();
 }
 
 void TrainingLoop::pause(const StepControl &due) {
@@ -156,10 +165,7 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
       },
       plan.last);
   if (countsLabelsPerStep(program, run.job.training))
-    counters = run.world.communicator(
-        rank.index < program.workers()
-            ? ranksOfReplica(program, replicaOf(program, rank.index))
-            : std::vector{rank.index});
+    run.labelSums.emplace(program, run.world, rank.device, plan.last);
   if (hasTile(program, program.loss, rank.index)) {
     numbers.push_back({program.loss, &StepResult::loss});
     if (program.gradientNorm)
@@ -204,7 +210,7 @@ StepResult TrainingLoop::step(bool issuesAhead) {
   --openSteps;
   run.log.stepDone(++state.step);
   state.updates += result.unscale != 0;
-  state.position = plan.positionAfter(state.step);
+  plan.advance(state);
   state.seconds = earlierSeconds + secondsSince(start);
   if (!std::isfinite(result.loss))
     run.fault.note(state.step, Fault::loss,
@@ -224,12 +230,12 @@ void TrainingLoop::issueStep() {
       program.unscale && openSteps > 0
           ? static_cast<const float *>(run.readback->latestOnDevice())
           : nullptr;
+  ++openSteps;
   weighLabels();
   if (std::optional<std::string> error = run.steps->issueStep())
     run.fault.note(rank.stepIndex, Fault::file, *error);
   if (run.readback)
     run.readback->request(/*awaitsComm=*/!program.overlapsSteps);
-  ++openSteps;
 }
 
 void TrainingLoop::awaitStep(StepResult &result) {
@@ -253,22 +259,25 @@ void TrainingLoop::awaitStep(StepResult &result) {
 }
 
 double TrainingLoop::meanLabelWeight() {
-  if (!counters)
+  if (!run.labelSums)
     return run.trainingLabels.countedShare(plan.batch, [&](std::int64_t place) {
       return plan.sampleAfter(rank.stepIndex - 1, place) % plan.samples;
     });
   // Without a thread of its own, or an MPI for several, the comm stream cannot
   // work beside this.
-  if (counters->size() > 1 &&
+  if (program.workers() > 1 && rank.index < program.workers() &&
       (!run.job.overlaps || !run.job.beacons[rank.index]))
     run.steps->finishStreams();
-  LabelTally own = run.steps->tallyLabels();
-  double sums[] = {own.weight, own.labels};
+  // Waiting for the loader is not waiting for ranks.
+  run.steps->tallyLabels(
+      std::min(rank.stepIndex + stepsCountedAhead(program), plan.last));
+  double mean = 1;
   run.waitFor(Activity::ranks, [&] {
-    AtOnceStream stream(rank.device);
-    counters->allReduce(stream, sums, std::size(sums), Reduction::sum);
+    mean = run.labelSums->meanWeight(rank.stepIndex, [this](std::int64_t step) {
+      return run.steps->tallyLabels(step);
+    });
   });
-  return sums[1] > 0 ? sums[0] / sums[1] : 1;
+  return mean;
 }
 
 void TrainingLoop::weighLabels() {

@@ -8,6 +8,7 @@
 #include "train/Vote.h"
 
 #include "base/Signals.h"
+#include "comm/relay/Sites.h"
 #include "device/stream/AtOnceStream.h"
 #include "device/stream/Turn.h"
 
@@ -120,8 +121,13 @@ private:
 
 class BackgroundVote final : public Vote {
 public:
-  BackgroundVote(Device &device, World &world, int replicas, Failure &failure)
-      : Vote(world), device(device), replicas(replicas), failure(failure) {}
+  BackgroundVote(Device &device, World &world, int replicas, Failure &failure,
+                 double share)
+      : Vote(world), device(device), replicas(replicas), failure(failure),
+        share(share) {
+    if (auto *sites = dynamic_cast<Sites *>(&world))
+      neighbours = world.communicator(sites->neighbours);
+  }
   ~BackgroundVote() override { finish(); }
 
   StopRequest endStep(std::int64_t step, const StepFigures &own) override;
@@ -151,6 +157,10 @@ private:
   Device &device;
   const int replicas;
   Failure &failure;
+  const double share;
+  /// This group has the ranks of this site, until it takes the place of
+  /// everybody.
+  std::unique_ptr<Communicator> neighbours;
 
   std::condition_variable changed;
   std::deque<StepFigures> handedIn;
@@ -212,7 +222,21 @@ void BackgroundVote::reduce(Lock &lock, T *values, std::int64_t count,
   AtOnceStream stream(device);
   lock.unlock();
   failure.check();
-  everybody->allReduce(stream, values, count, reduction);
+  std::vector<T> own(values, values + count);
+  std::int64_t isLost = 0;
+  try {
+    everybody->allReduce(stream, values, count, reduction);
+  } catch (const SitesLost &) {
+    isLost = 1;
+  }
+  if (neighbours)
+    neighbours->allReduce(stream, &isLost, 1, Reduction::max);
+  if (isLost) {
+    everybody = std::move(neighbours);
+    std::copy(own.begin(), own.end(), values);
+    everybody->allReduce(stream, values, count, reduction);
+    cast(StopRequest::end);
+  }
   lock.lock();
 }
 
@@ -239,7 +263,7 @@ void BackgroundVote::serve() {
     }
   } catch (const std::exception &error) {
     // This is dropped if another rank has failed first.
-    failure.raise(everybody->rank(), error.what());
+    failure.raise(world.rank, error.what());
     Lock lock(mutex);
     isAppointing = false;
     changed.notify_all();
@@ -256,9 +280,15 @@ void BackgroundVote::addUp(Lock &lock, std::int64_t steps) {
   reduce(lock, values.data(), std::int64_t(values.size()), Reduction::sum);
   // Replicas have equally many ranks, which agree on these figures, and the
   // loss of the global batch is the sum of the replicas' losses.
+  double copies = double(world.size) / replicas;
+  // A site that is left alone reports the loss of its own samples.
+  if (everybody->size() < world.size) {
+    copies = share;
+    reduce(lock, &copies, 1, Reduction::sum);
+  }
   for (std::size_t at = 0; at < values.size(); at += 3)
-    figures.push_back({values[at] * replicas / world.size,
-                       values[at + 1] / world.size, values[at + 2]});
+    figures.push_back({values[at] / copies, values[at + 1] / everybody->size(),
+                       values[at + 2]});
 }
 
 void BackgroundVote::appoint(Lock &lock, StopRequest request) {
@@ -277,6 +307,8 @@ std::unique_ptr<Vote> partita::makeLockstepVote(Rank &rank, World &world) {
 
 std::unique_ptr<Vote> partita::makeBackgroundVote(Device &device, World &world,
                                                   int replicas,
-                                                  Failure &failure) {
-  return std::make_unique<BackgroundVote>(device, world, replicas, failure);
+                                                  Failure &failure,
+                                                  double share) {
+  return std::make_unique<BackgroundVote>(device, world, replicas, failure,
+                                          share);
 }

@@ -108,9 +108,11 @@ std::unique_ptr<Vote> makeLockstepVote(Rank &rank, World &world);
 /// collective in each step would tie together again. A thread of each rank
 /// meets the others ten times per second. They add up the figures of the steps
 /// that all have done, and on a request they appoint the first step that nobody
-/// has left behind.
+/// has left behind. Once a site is lost, each other site does so by itself, and
+/// asks for the end. `share` is the replica's part of the batch.
 std::unique_ptr<Vote> makeBackgroundVote(Device &device, World &world,
-                                         int replicas, Failure &failure);
+                                         int replicas, Failure &failure,
+                                         double share = 1);
 
 } // namespace partita
 

@@ -10,9 +10,8 @@
 #include "base/Averages.h"
 #include "base/Replicas.h"
 #include "checkpoint/Chunks.h"
+#include "comm/relay/Sites.h"
 #include "device/stream/AtOnceStream.h"
-
-#include <numeric>
 
 using namespace partita;
 
@@ -88,9 +87,8 @@ WeightAverage::WeightAverage(const Program &program, const Rank &rank,
                       currentRange(program, average, rank, shard, owned)});
   }
   current = gatherPieces(mine, world);
-  std::vector<int> ranks(world.size);
-  std::iota(ranks.begin(), ranks.end(), 0);
-  everybody = world.communicator(ranks);
+  members = ranksOfModel(program, rank.index);
+  group = world.communicator(members);
 }
 
 void WeightAverage::copy(const Tensor &average, const Tensor &parameter) {
@@ -108,14 +106,18 @@ void WeightAverage::copy(const Tensor &average, const Tensor &parameter) {
                    [](const auto &a, const auto &b) {
                      return std::pair(a.from, a.to) < std::pair(b.from, b.to);
                    });
-  const std::int64_t chunk = kChunkBytes / everybody->size() + 1;
+  auto placeOf = [this](int member) {
+    return std::lower_bound(members.begin(), members.end(), member) -
+           members.begin();
+  };
+  const std::int64_t chunk = kChunkBytes / group->size() + 1;
   for (std::int64_t done = 0; done < longest; done += chunk) {
     RankLog::Doing doing(log, Activity::ranks);
     auto bytesOf = [&](const AveragePiece &piece) {
       return std::clamp<std::int64_t>(piece.range.size() * width - done, 0,
                                       chunk);
     };
-    std::vector<std::int64_t> sends(everybody->size()), awaits = sends;
+    std::vector<std::int64_t> sends(group->size()), awaits = sends;
     std::vector<std::uint8_t> sent, own;
     for (const AveragePiece &piece : pieces) {
       std::int64_t bytes = bytesOf(piece);
@@ -126,16 +128,16 @@ void WeightAverage::copy(const Tensor &average, const Tensor &parameter) {
       } else if (bytes > 0 && piece.from == rank.index) {
         sent.resize(sent.size() + bytes);
         rank.read(&sent[sent.size() - bytes], piece.source + done, bytes);
-        sends[piece.to] += bytes;
+        sends[placeOf(piece.to)] += bytes;
       } else if (piece.to == rank.index) {
-        awaits[piece.from] += bytes;
+        awaits[placeOf(piece.from)] += bytes;
       }
     }
     if (isLocal)
       continue;
     std::vector<std::uint8_t> received(Counts(awaits).total());
     AtOnceStream stream(rank.device);
-    everybody->exchange(stream, sent.data(), sends, received.data(), awaits);
+    group->exchange(stream, sent.data(), sends, received.data(), awaits);
     const std::uint8_t *next = received.data();
     for (const AveragePiece &piece : pieces)
       if (piece.to == rank.index && piece.from != rank.index &&
@@ -160,7 +162,8 @@ void WeightAverage::inPlaceOfParameters(const std::function<void()> &work) {
     }
     copy(average.tensor, parameter);
   }
-  work();
-  for (const auto &[offset, bytes] : kept)
-    rank.write(offset, bytes.data(), bytes.size());
+  restoringAfter(work, [&] {
+    for (const auto &[offset, bytes] : kept)
+      rank.write(offset, bytes.data(), bytes.size());
+  });
 }

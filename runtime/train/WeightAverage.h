@@ -36,7 +36,9 @@ private:
   const Program &program;
   const Rank &rank;
   RankLog &log;
-  std::unique_ptr<Communicator> everybody;
+  /// These ranks train one model.
+  std::vector<int> members;
+  std::unique_ptr<Communicator> group;
   /// What each rank has of the averages, as far as that is up to date.
   std::vector<Piece> current;
 };

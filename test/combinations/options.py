@@ -135,6 +135,7 @@ OPTIONS = {
         "--sync gossip:ring --mix-every 2",
         "--sync diloco --mix-every 2 --outer-lr 0.9 --outer-momentum 0.5",
         "--sync diloco --mix-every 3 --mix-delay 0 --mix-bits 16",
+        "--sync diloco:solo --expected-steps 100",
     ],
     "zero": ["", "--zero 0", "--zero 1", "--zero 2", "--zero 3"],
     "state shares": ["", "--state-shares {weights}"],

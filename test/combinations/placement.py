@@ -90,12 +90,13 @@ class Placement:
     def outer_step(self):
         """Returns the last arguments of sequential.OuterSteps, or None."""
         found = re.search(
-            r"outer = <lr = (\S+) .*?momentum = (\S+) ", self.planned
+            r"outer = <lr = (\S+) : f64, (?:momentum = (\S+) )?", self.planned
         )
         if not found:
             return None
         every, delay = self.gossip.get("every", 1), self.gossip["delay"]
-        return every, delay, float(found[1]), float(found[2])
+        # A run of a few steps chooses no momentum.
+        return every, delay, float(found[1]), float(found[2] or 0)
 
     def mixing(self, step, name):
         """The groups of replicas that average a parameter in a step from 0."""

@@ -227,8 +227,7 @@ def make_optimizer(o, name, tensor):
 class Reference:
     """`start` holds the start values of the adapters, which the compiler draws."""
 
-    def __init__(self, model, options, placement, start, has_dataset):
-        self.has_dataset = has_dataset
+    def __init__(self, model, options, placement, start):
         self.model = copy.deepcopy(model).double()
         self.options, self.placement, self.start = options, placement, start
         self.parameters = dict(self.model.named_parameters())
@@ -354,12 +353,8 @@ class Reference:
             reduction="sum",
             label_smoothing=o.label_smoothing,
         )
-        if not self.has_dataset:
-            rows, share = list(range(o.batch)), 1
-        # Replicas that read a Dataset count only their own labels.
-        own = labels[rows]
-        counted = weights[own[own != o.ignore_index]].sum()
-        return share * total / counted if counted else total
+        counted = weights[labels[labels != o.ignore_index]].sum()
+        return total / counted if counted else total
 
     def balancing_loss(self, probabilities, rows):
         """Each micro-batch counts the choices of its own tokens."""

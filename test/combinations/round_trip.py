@@ -158,7 +158,7 @@ def round_trip(model, flags, run_flags, toolchains):
         train("--steps 1 --lr 0 --save start")
         start = load_file("start/parameters.safetensors")
     placement = Placement("temps", batch)
-    reference = Reference(model, options, placement, start, ".py" in run_flags)
+    reference = Reference(model, options, placement, start)
     expected = [
         reference.step(
             number, {name: x[rows] for name, x in inputs.items()}, labels[rows]

@@ -22,6 +22,10 @@ partita_add_unit_test(ThreadChannelTest ThreadChannelTest.cpp RUNTIME
   SLOW "LargeBuffersOn[4-8]"
   LINK PartitaChannelCases PartitaCommThreads PartitaDeviceCpu)
 
+partita_add_unit_test(RelayChannelTest RelayChannelTest.cpp RUNTIME
+  SLOW "On[4-8]"
+  LINK PartitaChannelCases PartitaCommRelay PartitaCommThreads PartitaDeviceCpu)
+
 add_executable(HandWrittenMlp HandWrittenMlp.cpp)
 target_link_libraries(HandWrittenMlp PRIVATE PartitaRuntimeCpu)
 set_target_properties(HandWrittenMlp PROPERTIES

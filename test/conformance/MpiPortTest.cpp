@@ -11,7 +11,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "ChannelValues.h"
-#include "comm/mpi/Collectives.h"
+#include "comm/messages/Collectives.h"
+#include "comm/mpi/MpiChannel.h"
 
 #include <cstdio>
 #include <numeric>
@@ -103,7 +104,7 @@ int main(int argc, char **argv) {
   MPI_Comm_dup(MPI_COMM_WORLD, &comm);
   Failure failure;
   try {
-    Channel channel(comm, failure);
+    MpiChannel channel(comm, failure);
     // Equal nodes, unequal ones, and ranks that are dealt out in turn.
     for (const Nodes &nodes :
          {Nodes({0, 0, 0, 1, 1, 1}), Nodes({0, 0, 1, 1, 2, 2}),

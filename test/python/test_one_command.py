@@ -280,3 +280,25 @@ def test_all_linear_on_a_mamba_hybrid():
     loss = load_adapted()(input_ids=ids, labels=ids).loss.item()
     assert loss == pytest.approx(metrics("eval_loss")[-1], rel=1e-4)
     assert "PEFT does not adapt" in train("--lora", "out_proj=2", "--restart")
+
+
+@pytest.mark.full
+@pytest.mark.requires("mpi")
+def test_own_data():
+    """The host tokenises for itself, and measures its own reference."""
+    save_tokenizer()
+    save_model()
+    pairs = [
+        {"prompt": str(i), "chosen": str(i**3), "rejected": "0"}
+        for i in range(1, 41)
+    ]
+    write_json_lines("pairs.jsonl", pairs)
+    flags = "hub pairs.jsonl --sequence-length 32 --batch 2 --steps 3 --lr 0.01 --no-rehearse".split()
+    flags += "--validation-split 0.2 --hosts localhost:2 --sync diloco".split()
+    assert "give --loss dpo" in tune(*flags, "--own-data", status=1)
+    assert "preparing localhost" in tune(*flags, "--own-data", "--loss", "dpo")
+    own = metrics("loss") + metrics("eval_loss")
+    tune(*flags, "--restart")
+    np.testing.assert_allclose(
+        own, metrics("loss") + metrics("eval_loss"), 1e-6
+    )

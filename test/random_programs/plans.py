@@ -132,7 +132,13 @@ class Case:
         if self.machine and dice.chance(0.15):
             self.add(1, "--allow", "diloco")
         elif has_replicas and not self.network.writes:
-            self.add(0.2, "--sync", f"diloco {flags}")
+            # The period decides, so that each seed keeps its other draws.
+            more = {
+                2: " --outer-momentum auto",
+                7: ":solo",
+                30: " --expected-steps 900",
+            }.get(every, "")
+            self.add(0.2, "--sync", f"diloco{more} {flags}")
 
     def add(self, probability, flag, value):
         if self.dice.chance(probability):

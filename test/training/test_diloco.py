@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 import torch
 import torch.nn.functional as F
-from resumable import mpirun, newest, remove, running, train, wait_for
+from resumable import index_of, mpirun, newest, remove, running, train, wait_for
 from safetensors.numpy import load_file
 from sequential import OPTIMIZERS, Replicas, Sites
 from test_gossip import (
@@ -95,6 +95,46 @@ def test_published_values(h):
         h.start(f"--steps {steps} --save saved")
         found = load_file("saved/parameters.safetensors")["w"]
         np.testing.assert_allclose(found, expected, 1e-6)
+
+
+@forms("cpu")
+def test_defaults(h):
+    """The momentum follows the number of rounds, and a resumed run keeps it."""
+    write_classifier(120, 12)
+
+    def momentum(folder):
+        return index_of(folder)["identity"]["settings"]["--outer-momentum"]
+
+    h.compile("--ranks 2 --sync diloco --mix-every 30")
+    train("--steps 40 --checkpoint published")
+    train("--steps 99")
+    losses = metric("loss")
+    h.compile("--ranks 2 --sync diloco")
+    train("--steps 99 --resume published")
+    assert metric("loss") == losses
+    said = train("--steps 99 --checkpoint short")
+    expect_text(said, "warning: this run has only 3 rounds of 30 steps")
+    assert metric("loss") != losses
+    for folder in "short", "long":
+        assert "rounds of 30 steps, and" not in train(
+            f"--steps 7500 --checkpoint {folder} --resume auto"
+        )
+    assert (momentum("short"), momentum("long")) == ("0", "0.7")
+
+
+@forms("cpu", full="cpu-plans cuda-plans")
+def test_solo(h):
+    """A single replica takes its outer steps, too."""
+    model, x, labels = classifier()
+    sites = Sites(model, "sgd", [BATCH], STREAMING).train(x, labels, STEPS)
+    for plan in h.plans(
+        "", "--ranks 2 --zero-group 2", "--pipeline 2", "--grid 2x1"
+    ):
+        h.compile(
+            f"{OPTIMIZERS['sgd'][0]} {plan} {flags_of(STREAMING)} --sync diloco:solo"
+        )
+        h.start(f"--steps {STEPS}")
+        np.testing.assert_allclose(metric("loss"), sites.losses, TOLERANCE)
 
 
 @forms(full="cpu-plans")

@@ -37,7 +37,7 @@ SMALL_STATE = {
     "adamw_8bit": "--optimizer adamw_8bit --sync all_reduce",
 }
 EVERY, BITS = 30, 4
-DILOCO = f"--optimizer adam --sync diloco --mix-every {EVERY} --mix-bits {BITS}"
+DILOCO = f"--optimizer adam --sync diloco --mix-bits {BITS}"
 METHODS = ["gossip", "diloco", "rare_gossip", *SMALL_STATE]
 VALIDATION_WINDOWS = 2048
 
@@ -89,14 +89,16 @@ def call(folder: Path, *command: object) -> None:
 
 
 def rare_gossip(ranks: int) -> str:
-    """Returns the flags of gossip that sends as many bytes as DILOCO."""
+    """Returns the flags of gossip that sends as many bytes as DILOCO in a long run."""
     # Each block of 128 differences has a scale of four bytes.
     of_step = 2 * (ranks - 1) / ranks * (BITS / 8 + 4 / 128) / EVERY
     every = round(4 / of_step) if of_step else 1
     return f"--optimizer adam --sync gossip:exp --mix-every {every}"
 
 
-def prepare(task: Task, folder: Path, arguments: argparse.Namespace) -> None:
+def prepare(
+    task: Task, folder: Path, steps: int, arguments: argparse.Namespace
+) -> None:
     """Writes the data, and a program for each method."""
     parts = task.read(folder)
     for part, arrays in parts.items():
@@ -109,7 +111,7 @@ def prepare(task: Task, folder: Path, arguments: argparse.Namespace) -> None:
     flags = {
         "all_reduce": BASELINE,
         "gossip": gossip,
-        "diloco": f"{DILOCO} {arguments.diloco}",
+        "diloco": f"{DILOCO} --expected-steps {steps} {arguments.diloco}",
         "rare_gossip": rare_gossip(arguments.ranks),
         **SMALL_STATE,
     }
@@ -146,7 +148,7 @@ def compare(name: str, arguments: argparse.Namespace) -> None:
         arguments.folder.resolve() / "convergence" / name,
     )
     steps = max(1, round(task.steps * arguments.length))
-    prepare(task, folder, arguments)
+    prepare(task, folder, steps, arguments)
     size = sum(tensor.numel() for tensor in task.build().parameters())
     print(
         f"\n{name}: {size} parameters, "

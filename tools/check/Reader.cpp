@@ -75,12 +75,13 @@ private:
     for (const PipeRank &each : certificate.pipeRanks)
       if (gossip.axes & ~each.axes)
         refuse(members.take("axes"), "a replica must have all stages");
-    if (certificate.replicas() < 2)
+    const Json *outer = members.optional("outer");
+    if (certificate.replicas() < 2 && !outer)
       refuse(members.take("axes"), "gossip needs at least two replicas");
     for (const Json &round : members.list("rounds"))
       gossip.rounds.push_back(readTuple(round, 0, kMaxRanks, "a round"));
     gossip.every = members.number("every", 1);
-    if (const Json *outer = members.optional("outer"))
+    if (outer)
       gossip.outer = readOuterStep(*outer, certificate);
     members.finish();
   }

@@ -171,7 +171,8 @@ int printDetected(const launch::HostList &hosts,
                   const std::string &target) {
   llvm::Expected<launch::Survey> survey = launch::surveyHosts(
       hosts, remote,
-      target.empty() ? std::nullopt : std::optional(target == "cuda"));
+      target.empty() ? std::nullopt : std::optional(target == "cuda"),
+      /*allowsSites=*/true);
   if (!survey)
     return fail(toString(survey.takeError()));
   for (const std::string &note : survey->notes)

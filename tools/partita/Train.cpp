@@ -135,6 +135,15 @@ void addRunOptions(Command &line, launch::Training &training) {
              "take back a lost host that answers again, and plan again when "
              "the ranks' speeds have changed for long (default on)",
              training.adapts);
+  line.onOff(
+      "--relay",
+      "with DiLoCo: give each site a job, and join them through ssh and this "
+      "host; off: all hosts are one job and connect directly (default on)",
+      training.relays);
+  line.text("--prepare", "COMMAND",
+            "a shell command that each host runs in its login directory when "
+            "it joins the run, for instance to make its --own-data",
+            training.preparation);
   addHostOptions(
       line,
       "run N ranks on each host through mpirun; copies the program, and the "

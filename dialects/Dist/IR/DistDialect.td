@@ -379,14 +379,16 @@ def Dist_OuterStepAttr : Dist_Attr<"OuterStep", "outer_step"> {
     difference is the gradient of a step of SGD with Nesterov momentum, whose
     result a replica takes `delay` steps after it has sent its difference
     (Douillard et al., "Streaming DiLoCo", 2025). The mean is weighted by the
-    `samples` that each replica has in a step, once these are known.
+    `samples` that each replica has in a step, once these are known. Without a
+    `momentum`, the program chooses it from the length of its run.
 
         #dist.outer_step<lr = 0.7, momentum = 0.9, delay = 1, bits = 4>
 
     Constraints: (C1) `lr` is positive and `momentum` lies in [0, 1); (C2)
     `delay` is not negative; (C3) `bits` is 4, 8, 16 or 32.
   }];
-  let parameters = (ins "::mlir::FloatAttr":$lr, "::mlir::FloatAttr":$momentum,
+  let parameters = (ins "::mlir::FloatAttr":$lr,
+    OptionalParameter<"::mlir::FloatAttr">:$momentum,
     "int64_t":$delay, "int64_t":$bits,
     OptionalParameter<"::mlir::DenseI64ArrayAttr">:$samples);
   let hasCustomAssemblyFormat = 0;
@@ -407,7 +409,8 @@ def Dist_GossipAttr : Dist_Attr<"Gossip", "gossip"> {
     With `outer`, the phases are equal fragments of the model, and the mix is no
     part of `@step`: it runs on the hosts, beside the steps that follow.
 
-    Constraints: (C1) there are axes, and they are strings; (C2) there are
+    Constraints: (C1) the axes are strings, and only a single replica with
+    `outer` has none; (C2) there are
     nodes, each with a replica; (C3) `every` lies in [1, 1024]; (C4) with
     `outer`, the topology is complete, the delay is at most `every`, and any
     `samples` have a number for each replica.
@@ -427,6 +430,11 @@ def Dist_GossipAttr : Dist_Attr<"Gossip", "gossip"> {
     GossipAttr withOuter(int64_t every, OuterStepAttr outer) const {
       return get(getContext(), getTopology(), getAxes(), getNodes(), every,
                  outer);
+    }
+    /// True if the mix is a part of `@step`.
+    bool mixesInStep() const { return !getOuter(); }
+    ::llvm::StringRef getMethodName() const {
+      return getOuter() ? "DiLoCo" : "gossip";
     }
     /// Returns the option that asks for it, for messages.
     ::llvm::StringRef getFlag() const {

@@ -22,7 +22,8 @@ LogicalResult GossipAttr::verify(function_ref<InFlightDiagnostic()> emitError,
                                  DenseI64ArrayAttr nodes, int64_t every,
                                  OuterStepAttr outer) {
   // C1
-  if (axes.empty() || !llvm::all_of(axes, llvm::IsaPred<StringAttr>))
+  if ((axes.empty() && !outer) ||
+      !llvm::all_of(axes, llvm::IsaPred<StringAttr>))
     return emitError() << "gossip needs the names of axes, found " << axes;
   // C2
   if (nodes.empty() || *llvm::min_element(nodes.asArrayRef()) < 1 ||

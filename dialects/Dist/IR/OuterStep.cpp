@@ -17,7 +17,8 @@ OuterStepAttr::verify(function_ref<InFlightDiagnostic()> emitError,
                       FloatAttr lr, FloatAttr momentum, int64_t delay,
                       int64_t bits, DenseI64ArrayAttr) {
   // C1
-  double rate = lr.getValueAsDouble(), decay = momentum.getValueAsDouble();
+  double rate = lr.getValueAsDouble(),
+         decay = momentum ? momentum.getValueAsDouble() : 0;
   if (!(rate > 0 && std::isfinite(float(rate)) && decay >= 0 && decay < 1))
     return emitError() << "an outer step needs a positive lr and a momentum in "
                           "[0, 1), found "

@@ -35,10 +35,15 @@ static OuterStepAttr outerStepOf(const PlanSettings &settings,
     return {};
   const OuterChoice &outer = settings.outer;
   Builder builder(context);
+  bool isAutomatic = outer.momentum == OuterChoice::kAutomatic;
   // A period of one step is taken to ask for no delay either.
   return OuterStepAttr::get(
-      context, builder.getF64FloatAttr(outer.lr.value_or(OuterChoice::kLr)),
-      builder.getF64FloatAttr(outer.momentum.value_or(OuterChoice::kMomentum)),
+      context,
+      builder.getF64FloatAttr(
+          outer.lr.value_or(isAutomatic ? 1 : OuterChoice::kLr)),
+      isAutomatic ? FloatAttr()
+                  : builder.getF64FloatAttr(
+                        outer.momentum.value_or(OuterChoice::kMomentum)),
       outer.delay.value_or(
           std::min(OuterChoice::kDelay, periodOf(settings) - 1)),
       outer.bits.value_or(OuterChoice::kBits), /*samples=*/{});
@@ -83,7 +88,7 @@ struct GossipScheme final : SyncScheme {
     if (!settings.gossip)
       return success();
     if (auto option = module->getAttrOfType<StringAttr>(kSmallStateAttr);
-        option && !settings.isDiloco())
+        option && settings.averagesState())
       return optionError(module.getContext())
              << "--sync gossip averages weights and moments in fp32, and does "
                 "not work with "
@@ -95,7 +100,7 @@ struct GossipScheme final : SyncScheme {
                << flagOf(settings) << " cannot keep '" << name.getValue()
                << "', which the step writes from one model and the whole "
                   "batch; choose an exact sync method";
-    return formReplicas(module, settings.gossip->topology, periodOf(settings),
+    return formReplicas(module, *settings.gossip, periodOf(settings),
                         outerStepOf(settings, module.getContext()));
   }
 
@@ -104,11 +109,14 @@ struct GossipScheme final : SyncScheme {
     if (!replicas)
       return;
     OuterStepAttr outer = replicas.getOuter();
-    settings.gossip = GossipChoice{replicas.getTopology(), bool(outer)};
+    settings.gossip = GossipChoice{replicas.getTopology(), bool(outer),
+                                   replicas.getNumReplicas() == 1};
     settings.mixEvery = replicas.getEvery();
     if (outer)
       settings.outer = {outer.getLr().getValueAsDouble(),
-                        outer.getMomentum().getValueAsDouble(),
+                        outer.getMomentum()
+                            ? outer.getMomentum().getValueAsDouble()
+                            : OuterChoice::kAutomatic,
                         outer.getDelay(), outer.getBits()};
   }
 
@@ -126,9 +134,9 @@ struct GossipScheme final : SyncScheme {
         !hasShardedReplicas(module))
       return optionError(module.getContext())
              << "--zero shards inside a replica, and under this "
-             << (GossipAttr::of(module).getOuter() ? "DiLoCo" : "gossip")
+             << GossipAttr::of(module).getMethodName()
              << " each has one rank; give --zero-group N";
-    if (settings.gossip)
+    if (settings.gossip && !settings.gossip->isSolo)
       warnOfSingleRanks(module, flagOf(settings));
     return success();
   }

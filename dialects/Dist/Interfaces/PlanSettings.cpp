@@ -18,6 +18,8 @@ using namespace mlir;
 namespace partita::dist {
 
 std::string GossipChoice::str() const {
+  if (isSolo)
+    return "diloco:solo";
   return topology && !isDiloco ? "gossip:" + stringifyEnum(*topology).str()
                                : method().str();
 }

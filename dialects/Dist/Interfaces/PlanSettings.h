@@ -33,7 +33,13 @@ struct GossipChoice {
   /// Without a topology, the one that suits the machine is taken.
   std::optional<Topology> topology;
   bool isDiloco = false;
+  /// With this, even a single replica has an outer step, and so keeps its
+  /// state.
+  bool isSolo = false;
 
+  static GossipChoice diloco(bool isSolo = false) {
+    return {std::nullopt, /*isDiloco=*/true, isSolo};
+  }
   /// Returns "diloco" or "gossip".
   llvm::StringRef method() const { return isDiloco ? "diloco" : "gossip"; }
   /// Returns the same with the topology, as --sync takes it.
@@ -44,6 +50,10 @@ struct GossipChoice {
 struct OuterChoice {
   static constexpr int64_t kEvery = 30, kDelay = 1, kBits = 32;
   static constexpr double kLr = 0.7, kMomentum = 0.9;
+  /// Published runs lose nothing with these bits (Douillard et al., 2025).
+  static constexpr int64_t kAllowedBits = 4;
+  /// This momentum leaves the choice to the program.
+  static constexpr double kAutomatic = -1;
 
   std::optional<double> lr, momentum;
   std::optional<int64_t> delay, bits;
@@ -114,6 +124,13 @@ struct PlanSettings {
   /// True if a step differs from that of one rank by more than rounding.
   bool changesAlgorithm() const { return gossip.has_value(); }
   bool isDiloco() const { return gossip && gossip->isDiloco; }
+  /// Returns how often the streams send a parameter or its gradient in a step.
+  double sendsPerStep() const {
+    return isDiloco() ? 0 : 1 / double(std::max<int64_t>(mixEvery, 1));
+  }
+  /// True if replicas average weights and moments in place, which needs them in
+  /// fp32.
+  bool averagesState() const { return gossip && !gossip->isDiloco; }
   /// Takes the settings that change the algorithm from `other`.
   void mixAs(const PlanSettings &other) {
     gossip = other.gossip;

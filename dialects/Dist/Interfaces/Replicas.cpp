@@ -100,7 +100,7 @@ static void assignPhases(ModuleOp module, int64_t phases) {
   }
 }
 
-LogicalResult formReplicas(ModuleOp module, std::optional<Topology> topology,
+LogicalResult formReplicas(ModuleOp module, const GossipChoice &choice,
                            int64_t mixEvery, OuterStepAttr outerStep) {
   GridAttr grid = gridOf(module);
   auto step = module.lookupSymbol<func::FuncOp>("step");
@@ -108,7 +108,7 @@ LogicalResult formReplicas(ModuleOp module, std::optional<Topology> topology,
   Builder builder(module);
   auto refuse = [&]() -> InFlightDiagnostic {
     return emitRefusal(builder.getUnknownLoc())
-           << (outerStep ? "--sync diloco: " : "--sync gossip: ");
+           << "--sync " << choice.method() << ": ";
   };
   ArrayRef<StringAttr> outer = grid.getAxes();
   if (group)
@@ -124,11 +124,11 @@ LogicalResult formReplicas(ModuleOp module, std::optional<Topology> topology,
                       << "--zero-group, but does not shard the batch; put the "
                          "axes of the batch first in --grid";
   }
-  if (axes.empty() && !group && grid.getNumRanks() > 1)
+  if (axes.empty() && !choice.isSolo && !group && grid.getNumRanks() > 1)
     return refuse() << "no axis of the grid " << describeAxes(grid)
                     << " shards the batch, so there is one replica; try "
                        "--ranks N, or --grid RxC";
-  if (axes.empty())
+  if (axes.empty() && !choice.isSolo)
     return success();
   for (auto variable : module.getOps<nn::VariableOp>())
     if (auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr))
@@ -152,9 +152,9 @@ LogicalResult formReplicas(ModuleOp module, std::optional<Topology> topology,
     bool hasLevels = nodes.size() > 1 && *llvm::max_element(nodes) > 1;
     return GossipAttr::get(
         module.getContext(),
-        outerStep
-            ? Topology::complete
-            : topology.value_or(hasLevels ? Topology::aer : Topology::exp),
+        outerStep ? Topology::complete
+                  : choice.topology.value_or(hasLevels ? Topology::aer
+                                                       : Topology::exp),
         builder.getArrayAttr(axes), builder.getDenseI64ArrayAttr(nodes),
         mixEvery, outerStep);
   };

@@ -10,6 +10,7 @@
 
 #include "dialects/Dist/IR/OuterStep.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/PlanSettings.h"
 #include "mlir/IR/BuiltinOps.h"
 
 namespace partita::dist {
@@ -18,8 +19,8 @@ namespace partita::dist {
 /// complete. Replicas lie along the axes outside `dist.zero_group`, else along
 /// those of the batch. A single replica needs no attribute.
 mlir::LogicalResult formReplicas(mlir::ModuleOp module,
-                                 std::optional<Topology> topology,
-                                 int64_t mixEvery, OuterStepAttr outerStep);
+                                 const GossipChoice &choice, int64_t mixEvery,
+                                 OuterStepAttr outerStep);
 
 /// Returns the fragments in which a module with an outer step is mixed.
 std::vector<Fragment> fragmentsOf(mlir::ModuleOp module);

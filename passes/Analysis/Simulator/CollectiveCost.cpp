@@ -70,7 +70,7 @@ CollectiveCost::CollectiveCost(ModuleOp module, const Machine &machine,
 
 size_t CollectiveCost::period() const {
   auto gossip = dist::GossipAttr::of(module);
-  return gossip && !gossip.getOuter()
+  return gossip && gossip.mixesInStep()
              ? rounds.size() * size_t(gossip.getEvery())
              : 1;
 }

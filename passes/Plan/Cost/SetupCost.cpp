@@ -91,8 +91,7 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
   // Gossip sends about as many bytes as an all-reduce, but once in a period.
   // DiLoCo sends them beside the steps, and trials tell what that leaves
   // exposed.
-  once = setup.isDiloco() ? 0
-                          : once / double(std::max<int64_t>(setup.mixEvery, 1));
+  once *= setup.sendsPerStep();
 }
 
 /// As dist::ShardOwners has them.

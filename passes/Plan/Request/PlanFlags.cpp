@@ -66,7 +66,8 @@ static void bindMixing(CommandLine &line, PlanRequest &options) {
   line.integer(
       "--mix-every", "N",
       "mix each parameter once in N steps, a fragment of the model at a "
-      "time (default: 1 for gossip, 30 for diloco)",
+      "time (default: 1 for gossip; for diloco up to 30, by --expected-steps "
+      "and the links)",
       options.mixEvery, 1, dist::GossipAttr::kMostPhases);
   line.integer("--mix-delay", "STEPS",
                "diloco: the steps that go on while a fragment is exchanged; 0: "
@@ -77,12 +78,17 @@ static void bindMixing(CommandLine &line, PlanRequest &options) {
              "(default: 32, with --allow diloco 4)",
              [&](StringRef given) { outer.bits = std::stoi(given.str()); });
   bindPositive(line, "--outer-lr",
-               "diloco: the learning rate of the outer optimizer (default 0.7)",
+               "diloco: the learning rate of the outer optimizer (default 1 "
+               "with an automatic momentum, else 0.7)",
                outer.lr);
-  line.option("--outer-momentum", "X",
-              "diloco: its Nesterov momentum (default 0.9)",
+  line.option("--outer-momentum", "X|auto",
+              "diloco: its Nesterov momentum; auto: by the number of rounds "
+              "(default auto, but 0.9 with --mix-every or --outer-lr)",
               [&](StringRef given) {
-                double &value = outer.momentum.emplace();
+                double &value =
+                    outer.momentum.emplace(dist::OuterChoice::kAutomatic);
+                if (given == "auto")
+                  return "";
                 return !given.getAsDouble(value) && value >= 0 && value < 1
                            ? ""
                            : "a number from 0 to below 1";

@@ -109,8 +109,9 @@ public:
          {"gossip",
           [&](auto &e) {
             const auto *name = e.value.template get_ptr<const std::string *>();
-            plan.gossip = name && isKeyword(*name, "diloco")
-                              ? GossipChoice{std::nullopt, /*isDiloco=*/true}
+            bool isSolo = name && *name == "diloco:solo";
+            plan.gossip = isSolo || (name && isKeyword(*name, "diloco"))
+                              ? GossipChoice::diloco(isSolo)
                               : parsed(e, parseTopology);
           }},
          {"mix_every",
@@ -135,9 +136,13 @@ public:
           }},
          {"outer_momentum",
           [&](auto &e) {
-            plan.outer.momentum =
-                numberIf(e, "a number from 0 to below 1",
-                         [](double value) { return value >= 0 && value < 1; });
+            if (e.value == "auto")
+              plan.outer.momentum = dist::OuterChoice::kAutomatic;
+            else
+              plan.outer.momentum =
+                  numberIf(e, "a number from 0 to below 1", [](double value) {
+                    return value >= 0 && value < 1;
+                  });
           }},
          {"recompute", [&](auto &e) { plan.recompute = strings(e); }},
          {"offload", [&](auto &e) { readOffload(e); }},

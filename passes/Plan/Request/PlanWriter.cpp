@@ -53,15 +53,18 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
       optional("zero_group", plan.zeroGroup > 0, plan.zeroGroup),
       optional("state_shares", !plan.stateShares.empty(), plan.stateShares),
       optional("gossip", plan.gossip.has_value(),
-               plan.isDiloco() ? "diloco"
-               : topology      ? stringifyEnum(*topology)
+               plan.isDiloco() ? plan.gossip->str()
+               : topology      ? stringifyEnum(*topology).str()
                                : "auto"),
       {"mix_every", std::max<int64_t>(plan.mixEvery, 1),
        plan.mixEvery > (plan.isDiloco() ? 0 : 1)},
       optional("mix_delay", outer.delay.has_value(), outer.delay),
       optional("mix_bits", outer.bits.has_value(), outer.bits),
       optional("outer_lr", outer.lr.has_value(), outer.lr),
-      optional("outer_momentum", outer.momentum.has_value(), outer.momentum),
+      optional("outer_momentum", outer.momentum.has_value(),
+               outer.momentum == dist::OuterChoice::kAutomatic
+                   ? "auto"
+                   : llvm::json::Value(outer.momentum)),
       optional("recompute", !plan.recompute.empty(), plan.recompute),
       optional("offload", !plan.offload.empty(), plan.offload),
       optional("device_budgets", !plan.deviceBudgets.empty(),

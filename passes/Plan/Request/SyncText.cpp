@@ -64,11 +64,11 @@ Expected<SyncChoice> partita::plan::parseSync(StringRef text) {
     return choice;
   }
   if (isKeyword(name, "diloco")) {
-    if (hasAlgorithm)
+    if (hasAlgorithm && !isKeyword(algorithm, "solo"))
       return createStringError("diloco mixes all replicas and has no topology, "
                                "found " +
                                quoted(algorithm));
-    choice.gossip = GossipChoice{std::nullopt, /*isDiloco=*/true};
+    choice.gossip = GossipChoice::diloco(/*isSolo=*/hasAlgorithm);
     return choice;
   }
   choice.poseidon = isKeyword(name, "poseidon");

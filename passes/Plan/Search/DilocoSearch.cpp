@@ -13,9 +13,11 @@ namespace partita::planner {
 
 /// A plan with more replicas or a longer delay must be so much faster.
 constexpr double kMoreReplicasPay = 1.1, kLongerDelayPays = 1.02;
-/// Published runs lose nothing with these bits (Douillard et al., 2025), and
-/// lose little with a delay of up to so many steps.
-constexpr int64_t kAllowedBits = 4, kHarmlessDelay = 5;
+/// Published runs lose little with a delay of up to so many steps (Douillard et
+/// al., 2025).
+constexpr int64_t kHarmlessDelay = 5;
+/// Shorter periods learn little more, and pause more often.
+constexpr int64_t kShortPeriod = 4;
 
 static bool waitsMostly(const Candidate &plan) {
   return plan.grid && 2 * busySecondsOf(plan) < plan.seconds();
@@ -112,6 +114,49 @@ static Timing chooseTiming(mlir::ModuleOp scheduled, const FoundPlan &found,
   return best;
 }
 
+int64_t periodForSteps(int64_t steps) {
+  constexpr int64_t kWantedRounds = 250;
+  return steps > 0 ? std::clamp(steps / kWantedRounds, kShortPeriod,
+                                dist::OuterChoice::kEvery)
+                   : dist::OuterChoice::kEvery;
+}
+
+void completeDiloco(SearchOptions &options, bool isSearched) {
+  plan::Plan asked = options.merged();
+  if (!asked.isDiloco() && !options.allowsDiloco)
+    return;
+  // Whoever gives a period or a rate gets the published momentum with it.
+  if (asked.mixEvery == 0 && !asked.outer.lr && !asked.outer.momentum)
+    options.outer.momentum = dist::OuterChoice::kAutomatic;
+  if (asked.isDiloco()) {
+    if (asked.mixEvery == 0 && !isSearched)
+      options.mixEvery = std::clamp(asked.outer.delay.value_or(0),
+                                    periodForSteps(options.expectedSteps),
+                                    dist::OuterChoice::kEvery);
+    return;
+  }
+  options.ifDiloco.mixAs(options);
+  options.outer = {};
+  if (!asked.changesAlgorithm())
+    options.makeExact();
+}
+
+void shortenPeriod(Candidate &plan, const FoundPlan &found,
+                   const SearchOptions &options, Trials &trials) {
+  if (!plan.setup.isDiloco())
+    return;
+  SearchOptions timed = options;
+  timed.ifDiloco.outer.delay =
+      plan.setup.outer.delay.value_or(dist::OuterChoice::kDelay);
+  int64_t hidden =
+      chooseTiming(*trials.loweredOf(plan).module, found, timed).every;
+  plan.setup.mixEvery = std::clamp(hidden,
+                                   options.expectedSteps > 0
+                                       ? periodForSteps(options.expectedSteps)
+                                       : kShortPeriod,
+                                   dist::OuterChoice::kEvery);
+}
+
 /// Returns the best replicas that fit in memory, and describes them in `gain`.
 static std::optional<Candidate>
 findReplicas(FoundPlan &found, const SearchOptions &options,
@@ -120,10 +165,11 @@ findReplicas(FoundPlan &found, const SearchOptions &options,
   // The trials of the replicas' own steps have the longest period, which hides
   // the most.
   dist::PlanSettings wanted = options.ifDiloco;
-  wanted.gossip = {std::nullopt, /*isDiloco=*/true};
+  wanted.gossip = dist::GossipChoice::diloco();
   wanted.mixEvery = dist::GossipAttr::kMostPhases;
   wanted.outer.delay = dist::GossipAttr::kMostPhases / 16;
-  wanted.outer.bits = wanted.outer.bits.value_or(kAllowedBits);
+  wanted.outer.bits =
+      wanted.outer.bits.value_or(dist::OuterChoice::kAllowedBits);
   std::optional<Candidate> best;
   for (int64_t size :
        replicaSizesOf(*found.machine, problem, options.allowsDiloco)) {

@@ -28,6 +28,18 @@ std::optional<Candidate> weighDiloco(FoundPlan &found,
                                      const PlannerOptions &problem,
                                      Trials &trials, Finalists &finalists);
 
+/// Returns the default period of a run of so many steps, which are 0 if
+/// unknown.
+int64_t periodForSteps(int64_t steps);
+
+/// Fills in what the user has left open of DiLoCo. If the plan `isSearched`,
+/// the period is left to `shortenPeriod`.
+void completeDiloco(SearchOptions &options, bool isSearched);
+
+/// Gives a plan of --sync diloco more rounds, as far as the links hide them.
+void shortenPeriod(Candidate &plan, const FoundPlan &found,
+                   const SearchOptions &options, Trials &trials);
+
 } // namespace partita::planner
 
 #endif // PARTITA_PASSES_PLAN_SEARCH_DILOCOSEARCH_H

@@ -175,6 +175,8 @@ LogicalResult GossipSearch::run(const dist::PlanSettings &given,
   // With one replica the step is exact.
   if (auto gossip = dist::GossipAttr::of(*trials.loweredOf(best).module)) {
     best.setup.gossip->topology = gossip.getTopology();
+    if (given.mixEvery == 0)
+      shortenPeriod(best, found, options, trials);
     choose(std::move(best));
   }
   return success();

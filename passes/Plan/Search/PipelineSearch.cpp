@@ -147,7 +147,7 @@ std::string listWithheld(const PlannerOptions &problem, const StepGraph &graph,
   if (fullest.persistent > fullest.capacity) {
     if (!graph.offloads)
       text += "--offload auto, ";
-    if ((!problem.constraints.gossip || problem.constraints.isDiloco()) &&
+    if (!problem.constraints.averagesState() &&
         llvm::any_of(graph.parameters, std::mem_fn(&Parameter::hasCopy)))
       text += "--state-type bf16, ";
     return text;

@@ -7,6 +7,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/Search/DilocoSearch.h"
 #include "passes/Plan/Search/Savings.h"
 #include "passes/Plan/Search/Selection.h"
 #include "passes/Recompute/Recomputation.h"
@@ -91,16 +92,12 @@ FailureOr<Resolution> resolvePlan(ModuleOp trained, SearchOptions options,
   if (!options.machine)
     if (llvm::Error error = cost::machineOf(trained).moveInto(options.machine))
       return emitError(trained.getLoc(), toString(std::move(error)));
-  if (options.allowsDiloco && !options.merged().isDiloco()) {
-    options.ifDiloco.mixAs(options);
-    options.outer = {};
-    if (!options.merged().changesAlgorithm())
-      options.makeExact();
-  }
-  FailureOr<Resolution> resolved =
-      wantsSearch(options) || oneRankNeedsSearch(trained, options)
-          ? search(trained, options, lowering)
-          : keepSplits(trained, options, lowering);
+  bool isSearched =
+      wantsSearch(options) || oneRankNeedsSearch(trained, options);
+  completeDiloco(options, isSearched);
+  FailureOr<Resolution> resolved = isSearched
+                                       ? search(trained, options, lowering)
+                                       : keepSplits(trained, options, lowering);
   if (succeeded(resolved))
     resolved->plan.isComplete = true;
   return resolved;

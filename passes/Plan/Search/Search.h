@@ -111,6 +111,8 @@ struct SearchOptions : plan::PlanRequest {
   bool allowsGossip = false, allowsDiloco = false;
   /// These options of DiLoCo hold if the search chooses it.
   dist::PlanSettings ifDiloco;
+  /// This is the length of the run, or 0 if that is not known.
+  int64_t expectedSteps = 0;
   /// Asks for the figures of a plan even if nothing is searched, and for its
   /// comparisons with gossip and with a plan without stages.
   bool explains = false;

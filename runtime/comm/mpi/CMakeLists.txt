@@ -10,6 +10,6 @@ if(NOT MPI_CXX_FOUND)
 endif()
 
 partita_add_runtime_library(PartitaCommMpi
-  Channel.cpp Collectives.cpp MpiBeacon.cpp MpiWorld.cpp
-  LINK PartitaCommCombine PartitaCommGroup)
+  MpiBeacon.cpp MpiChannel.cpp MpiWorld.cpp
+  LINK PartitaCommMessages)
 target_link_libraries(PartitaCommMpi PRIVATE MPI::MPI_CXX)

@@ -11,86 +11,16 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "comm/group/Transfer.h"
-#include "comm/mpi/Collectives.h"
+#include "comm/combine/Patterns.h"
+#include "comm/messages/ChannelCommunicator.h"
 #include "comm/mpi/MpiBeacon.h"
+#include "comm/mpi/MpiChannel.h"
 
 #include <algorithm>
-#include <map>
-#include <numeric>
 
 using namespace partita;
 
 namespace {
-
-class MpiCommunicator final : public TransferCommunicator {
-public:
-  /// Rank r of the group runs on the node nodeOf[r].
-  MpiCommunicator(MPI_Comm comm, int rank, const std::vector<int> &nodeOf,
-                  const Failure &failure)
-      : TransferCommunicator(rank, static_cast<int>(nodeOf.size())),
-        channel(comm, failure), collectives(channel, rank, Nodes(nodeOf)),
-        nodeOf(nodeOf) {}
-
-private:
-  std::int64_t perform(const Transfer &t) override {
-    auto start = std::chrono::steady_clock::now();
-    Elements elements{t.data, t.call.count, t.call.type, t.call.reduction};
-    if (t.kind == Transfer::allReduce)
-      collectives.allReduce(elements, t.call.algorithm);
-    else if (t.kind == Transfer::broadcast)
-      collectives.broadcast(elements, t.call.root);
-    else if (t.kind == Transfer::exchange)
-      exchangeMessages(t);
-    else
-      shareShards(t, elements);
-    return channel.endCall(std::chrono::steady_clock::now() - start);
-  }
-
-  void doTransfer(const PeerMessages &messages) override {
-    std::vector<Lane> lanes;
-    // Receives are posted first, so that segments arrive in their places.
-    for (bool sends : {false, true}) {
-      std::map<int, std::deque<Message>> byPeer;
-      for (const PeerMessage &each : messages)
-        if (each.isSend == sends)
-          byPeer[each.peer].push_back({each.peer, each.data, each.bytes()});
-      for (auto &[peer, list] : byPeer)
-        lanes.push_back({sends,
-                         nodeOf[peer] == nodeOf[rank()] ? kSegmentInsideNode
-                                                        : kSegmentBetweenNodes,
-                         std::move(list)});
-    }
-    channel.stream(std::move(lanes), [this] { noteProgress(); });
-  }
-
-  void exchangeMessages(const Transfer &t) {
-    std::vector<Message> receives, sends;
-    for (int peer = 0; peer < size(); ++peer) {
-      if (t.awaited[peer] > 0)
-        receives.push_back({peer, t.from(peer).data, t.from(peer).size});
-      if (t.shards[peer] > 0)
-        sends.push_back({peer, t.shard(peer).data, t.shard(peer).size});
-    }
-    channel.exchange(receives, sends);
-  }
-
-  void shareShards(const Transfer &t, const Elements &elements) {
-    std::vector<Shard> shards(size());
-    for (int owner = 0; owner < size(); ++owner)
-      shards[owner] = {owner, t.shards.offset(owner), t.shards[owner]};
-    std::vector<int> workers(t.call.workers);
-    std::iota(workers.begin(), workers.end(), 0);
-    if (t.kind == Transfer::reduceScatter)
-      collectives.reduceScatter(elements, shards, workers);
-    else
-      collectives.allGather(elements, shards, workers);
-  }
-
-  Channel channel;
-  Collectives collectives;
-  const std::vector<int> nodeOf;
-};
 
 //===----------------------------------------------------------------------===//
 // The world
@@ -143,8 +73,9 @@ public:
     std::vector<int> nodes;
     for (int member : members)
       nodes.push_back(nodeOf[member]);
-    return std::make_unique<MpiCommunicator>(
-        part, static_cast<int>(place - members.begin()), nodes, failure);
+    return makeCommunicatorOver(std::make_unique<MpiChannel>(part, failure),
+                                static_cast<int>(place - members.begin()),
+                                nodes);
   }
 
 private:
@@ -158,7 +89,7 @@ private:
     combineInOrder(values, parts, count, type, reduction);
   }
 
-  Channel channel;
+  MpiChannel channel;
   const std::vector<int> nodeOf;
   Failure &failure;
 };

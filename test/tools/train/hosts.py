@@ -27,7 +27,7 @@ from onnx import helper, numpy_helper
 from runs import DATA, FOREVER, RUN, Job, checkpoint, metric, train
 from safetensors.numpy import save_file
 
-sys.path.insert(0, sys.argv[1])
+sys.path.insert(1, sys.argv[1])
 import network
 
 # In place of ssh. A silent host neither answers nor refuses. Other files on a

@@ -14,7 +14,8 @@ import sys
 from pathlib import Path
 
 import runs
-from hosts import REMOTE, Hosts, network
+from hosts import REMOTE, Hosts
+from rented import Rented
 from runs import FOREVER, RUN, checkpoint, metric, train
 
 DILOCO = [
@@ -56,10 +57,9 @@ def continues_bitwise():
 
 def come_and_go():
     """The second of three sites is lost, and returns."""
-    with Hosts() as hosts:
-        hosts.shape("2mbit")
+    with Rented() as hosts:
         flags = [*FOREVER, *DILOCO, "--watchdog", 10, "--checkpoint-every", 50]
-        with hosts.job(*flags) as job:
+        with hosts.run_on("a,b,localhost", *flags) as job:
 
             def trains(times):
                 job.until(lambda: job.said().count("\ntraining  ") == times)
@@ -70,7 +70,7 @@ def come_and_go():
             hosts.unplug(2)
             trains(2)
             assert "shared parameters" not in job.said(), job.said()
-            network.run("ip", "-n", hosts.switch, "link", "set", "port2", "up")
+            hosts.plug(2)
             trains(3)
             job.process.terminate()
             said = job.ends(143, f"replica 1 {JOINS}")

@@ -18,13 +18,17 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Placement.cpp
   Process.cpp
   ProgramCache.cpp
+  Relay.cpp
+  ReplicaSettings.cpp
   RunDirectory.cpp
   RunMachine.cpp
   RunResult.cpp
   RunStart.cpp
   Shipping.cpp
+  SiteJobs.cpp
   SshMaster.cpp
   Staging.cpp
   Survey.cpp
   Training.cpp
+  Uplinks.cpp
   LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain)

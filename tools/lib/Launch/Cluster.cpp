@@ -52,7 +52,7 @@ constexpr const char *kForwarded[] = {"CUBLAS",
 
 Cluster::Cluster(HostList given, const RemoteOptions &options,
                  const RunDirectory &run, bool asksGpus, bool measuresLinks,
-                 std::function<void()> meanwhile, Flags flags)
+                 std::function<void()> meanwhile, Flags flags, Reach reach)
     : hosts(std::move(given)), options(options), run(run), asksGpus(asksGpus),
       meanwhile(std::move(meanwhile)), flags(std::move(flags)),
       absences(hosts.size()),
@@ -61,16 +61,48 @@ Cluster::Cluster(HostList given, const RemoteOptions &options,
     members.push_back(logIn(host));
   for (Member &member : members)
     provide(member);
-  probed =
-      probe(llvm::to_vector(llvm::make_pointer_range(members)), measuresLinks);
-  HostList ordered = headFirst();
-  for (const HostSlots &host : llvm::drop_begin(ordered, ordered.size() > 1))
-    tryMpi(ordered.front(), host);
+  auto all = llvm::to_vector(llvm::make_pointer_range(members));
+  probed = probe(all, measuresLinks, reach);
+  if (measuresLinks && sites().size() > 1)
+    priceRelay(all, probed.sites, probed);
+  for (size_t site : sites()) {
+    HostList ordered = headFirst(site);
+    for (const HostSlots &host : llvm::drop_begin(ordered, ordered.size() > 1))
+      tryMpi(ordered.front(), host);
+  }
 }
 
-Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures) const {
+bool Cluster::areOneSite(const HostList &some) const {
+  return llvm::all_equal(llvm::map_to_vector(
+      some, [this](const HostSlots &host) { return probed.sites[host.node]; }));
+}
+
+bool Cluster::relayBetween(llvm::ArrayRef<HostList> jobs) {
+  std::vector<Member *> used;
+  std::vector<size_t> groups;
+  std::set<size_t> known;
+  for (auto [number, job] : llvm::enumerate(jobs))
+    for (const HostSlots &host : job) {
+      used.push_back(&memberOf(host));
+      groups.push_back(number);
+      known.insert(probed.sites[host.node]);
+    }
+  return known.size() < jobs.size() && !probed.links.empty() &&
+         priceRelay(used, groups, probed);
+}
+
+Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures,
+                       Reach needed) const {
+  if (needed == Reach::ssh) {
+    auto each = llvm::seq(some.size());
+    return {{}, {}, "", {each.begin(), each.end()}};
+  }
   try {
-    return probeNetwork(some, measures);
+    Network found = probeNetwork(some, measures);
+    if (needed == Reach::direct && !found.separation.empty())
+      throw Error(found.separation +
+                  ". Only --sync diloco trains through ssh alone");
+    return found;
   } catch (const HostLost &) {
     throw;
   } catch (const Error &error) {
@@ -82,7 +114,7 @@ Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures) const {
       throw;
     for (Member *member : some)
       member->interfaces.clear();
-    return {{}, {}, error.what()};
+    return {{}, {}, error.what(), std::vector<size_t>(some.size())};
   }
 }
 
@@ -170,8 +202,11 @@ HostList Cluster::remaining() const {
   return list;
 }
 
-HostList Cluster::headFirst() {
+HostList Cluster::headFirst(size_t site) {
   HostList list = remaining();
+  llvm::erase_if(list, [&](const HostSlots &host) {
+    return probed.sites[host.node] != site;
+  });
   std::stable_partition(
       list.begin(), list.end(),
       [this](const HostSlots &host) { return connectionTo(host).isLocal; });
@@ -277,9 +312,10 @@ std::string Cluster::drop(const HostSlots &host, const std::string &reason) {
 
 Words Cluster::dropLostHosts() {
   using Faults = std::vector<std::pair<HostSlots, std::string>>;
-  auto faultsOf = [this](llvm::function_ref<void(const HostSlots &)> trial) {
+  auto faultsOf = [](const HostList &some,
+                     llvm::function_ref<void(const HostSlots &)> trial) {
     Faults faults;
-    for (const HostSlots &host : remaining())
+    for (const HostSlots &host : some)
       try {
         trial(host);
       } catch (const Error &error) {
@@ -288,21 +324,26 @@ Words Cluster::dropLostHosts() {
     return faults;
   };
   Words warnings;
-  for (const auto &[host, reason] : faultsOf(
-           [this](const HostSlots &host) { connectionTo(host).killRanks(); }))
+  for (const auto &[host, reason] :
+       faultsOf(remaining(), [this](const HostSlots &host) {
+         connectionTo(host).killRanks();
+       }))
     warnings.push_back(drop(host, reason));
-  // A head that reaches few others may itself be the one that is cut off.
-  std::optional<Faults> fewest;
-  for (const HostSlots &head : headFirst()) {
-    Faults faults =
-        faultsOf([&](const HostSlots &host) { tryMpi(head, host); });
-    if (!fewest || faults.size() < fewest->size())
-      fewest = faults;
-    if (2 * faults.size() <= remaining().size())
-      break;
+  for (size_t site : sites()) {
+    // A head that reaches few others may itself be the one that is cut off.
+    std::optional<Faults> fewest;
+    HostList own = headFirst(site);
+    for (const HostSlots &head : own) {
+      Faults faults =
+          faultsOf(own, [&](const HostSlots &host) { tryMpi(head, host); });
+      if (!fewest || faults.size() < fewest->size())
+        fewest = faults;
+      if (2 * faults.size() <= own.size())
+        break;
+    }
+    for (const auto &[host, reason] : fewest.value_or(Faults()))
+      warnings.push_back(drop(host, reason));
   }
-  for (const auto &[host, reason] : fewest.value_or(Faults()))
-    warnings.push_back(drop(host, reason));
   return warnings;
 }
 
@@ -314,10 +355,10 @@ bool Cluster::tryToReturn(const HostSlots &host) {
     provide(member);
     member.connection->killRanks();
     std::vector<Member *> all = {&member};
-    HostList others = headFirst();
+    HostList others = headFirst(probed.sites[host.node]);
     for (const HostSlots &other : others)
       all.push_back(&memberOf(other));
-    probe(all, /*measures=*/false);
+    probe(all, /*measures=*/false, Reach::direct);
     memberOf(host) = std::move(member);
     tryMpi(others.empty() ? host : others.front(), host);
   } catch (const Error &error) {

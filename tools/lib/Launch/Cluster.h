@@ -13,6 +13,16 @@
 
 namespace partita::launch {
 
+/// What a run needs between its hosts.
+enum class Reach : uint8_t {
+  /// All connect to each other.
+  direct,
+  /// Those that do are a site.
+  sites,
+  /// Each is a site, so nothing but ssh is tried.
+  ssh
+};
+
 class Cluster {
 public:
   /// Logs in to all hosts, ships Open MPI, and tries it and the network.
@@ -21,7 +31,7 @@ public:
   /// fault.
   Cluster(HostList hosts, const RemoteOptions &options, const RunDirectory &run,
           bool asksGpus, bool measuresLinks, std::function<void()> meanwhile,
-          Flags flags = {});
+          Flags flags = {}, Reach reach = Reach::direct);
 
   /// The hosts that are not lost, in the order of --hosts.
   HostList remaining() const;
@@ -30,6 +40,10 @@ public:
     return *memberOf(host).connection;
   }
   const Network &network() const { return probed; }
+  bool areOneSite(const HostList &some) const;
+  /// Prices the links between `jobs` as relayed, and returns true if that makes
+  /// one clearly slower.
+  bool relayBetween(llvm::ArrayRef<HostList> jobs);
 
   /// Runs a script in each slot. The script is given by its path from the
   /// working directory, and `variablesOf` by "NAME=VALUE".
@@ -82,7 +96,8 @@ private:
     bool hasReturned = false;
   };
 
-  Network probe(llvm::ArrayRef<Member *> some, bool measures) const;
+  Network probe(llvm::ArrayRef<Member *> some, bool measures,
+                Reach needed) const;
   Member logIn(const HostSlots &host);
   void provide(Member &member);
   /// Returns shell commands that choose the network of a rank, unless the user
@@ -90,8 +105,12 @@ private:
   std::string chooseInterfaces(const HostSlots &host);
   /// Throws an `Error` unless one job can span both, which may be the same.
   void tryMpi(const HostSlots &head, const HostSlots &host);
-  /// Returns the remaining hosts, of which the first would run mpirun.
-  HostList headFirst();
+  /// Returns the remaining hosts of a site, of which the first would run
+  /// mpirun.
+  HostList headFirst(size_t site);
+  std::set<size_t> sites() const {
+    return {probed.sites.begin(), probed.sites.end()};
+  }
   void waitOutOutage();
 
   HostList hosts;

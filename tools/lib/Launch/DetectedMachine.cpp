@@ -225,6 +225,12 @@ DetectedMachine::DetectedMachine(llvm::ArrayRef<DetectedHost> hosts,
   if (!network.obstacle.empty())
     notes.push_back("the links are taken for gigabit Ethernet, because " +
                     network.obstacle);
+  if (!network.separation.empty())
+    notes.push_back("links between sites are those through ssh and this host, "
+                    "which only DiLoCo can use, because " +
+                    network.separation.substr(0, network.separation.find(';')));
+  if (!network.advice.empty())
+    notes.push_back(network.advice);
   addLinks(network, machine);
   bool hasSites = !machine.pairs.empty();
   for (const DetectedHost &host : hosts) {

@@ -19,6 +19,11 @@ struct Ending {
   std::string returnedHost = {};
   /// A line "RANK BYTES" for each rank whose GPU had room for no larger arena.
   Words memoryReports = {};
+  /// True if sites have saved steps that they took together.
+  bool hasProgressed = false;
+  /// With the last two the job has not begun, because the plan needs more than
+  /// ssh or counts on faster links than those of the relay.
+  enum Plan : uint8_t { suits, spansSites, isMispriced } plan = suits;
 };
 
 /// Ranks append to the file that this variable names.
@@ -44,6 +49,8 @@ public:
   /// no rank is left, and the outputs are on this host.
   virtual Ending run(const HostList &placement, const plan::Plan &compiled,
                      Flags flags) = 0;
+  /// Leaves out the host for whose return the last job was started, if any.
+  virtual bool rejectNewcomer(const std::string & /*reason*/) { return false; }
   /// Removes what a finished run has left on hosts.
   virtual void cleanUp() {}
 

@@ -7,7 +7,10 @@
 
 #include "tools/lib/Launch/Mirror.h"
 #include "runtime/base/Clock.h"
+#include "runtime/checkpoint/Rescue.h"
 #include "runtime/io/File.h"
+#include "runtime/text/Quantity.h"
+#include "runtime/train/Options.h"
 #include "llvm/ADT/StringExtras.h"
 #include <filesystem>
 
@@ -19,6 +22,9 @@ Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
     : host(host), checkpoints(flags.find("--checkpoint").value_or("")),
       callbacks(flags.find("--callback-dir").value_or("")),
       mark(run.mirrorMark()) {
+  std::string hint;
+  keep = parseWholeNumber(flags.find("--keep").value_or(""), hint)
+             .value_or(Options().keep);
   for (const Flag &flag : flags) {
     if (!flag.isOutput() || isDevice(flag.value))
       continue;
@@ -42,9 +48,15 @@ void Mirror::begin(Flags &flags) {
     flags.set({output.flag.name, output.argument});
   }
   host.run(script);
-  host.push(
-      {checkpoints + "/"}, kRemoteCheckpoints,
-      {"--delete", kKeepPartial, "--include=/step-*[0-9]/***", "--exclude=*"});
+  // Training waits for this copy, so it ends at the checkpoint that is resumed.
+  Words filters = {"--delete", kKeepPartial};
+  if (std::optional<Checkpoint> resumed = findCheckpoint(checkpoints).found)
+    for (const fs::path older : listCheckpoints(checkpoints))
+      if (older < resumed->path)
+        filters.push_back("--filter=hide /" + older.filename().string());
+  llvm::append_values(filters, "--include=/step-*[0-9]/***",
+                      std::string("--include=/") + kRescueFile, "--exclude=*");
+  host.push({checkpoints + "/"}, kRemoteCheckpoints, filters);
   for (const Output &output : outputs)
     if (output.flag.name == "--metrics" && fileExists(output.flag.value))
       host.push({output.flag.value}, output.remote);
@@ -132,8 +144,10 @@ void Mirror::publishCheckpoints(const std::string &incoming) const {
         fs::rename(file, to / file.path().filename());
   }
   syncFolder(checkpoints);
+  auto count = int64_t(kept.size());
   for (const std::string &old : listCheckpoints(checkpoints))
-    if (!kept.empty() && !llvm::is_contained(kept, old))
+    if (!kept.empty() && !llvm::is_contained(kept, old) &&
+        (old > kept.back() || (keep > 0 && ++count > keep)))
       fs::rename(old, incoming / fs::path(old).filename());
 }
 

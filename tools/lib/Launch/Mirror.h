@@ -54,6 +54,9 @@ private:
   std::vector<Output> outputs;
   std::string checkpoints, callbacks, mark, fetchedListing;
   std::chrono::steady_clock::time_point fetched;
+  /// This is --keep, which also holds for the checkpoints that only this host
+  /// has.
+  int64_t keep = 0;
 };
 
 } // namespace partita::launch

@@ -12,13 +12,18 @@
 
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
+#include "runtime/checkpoint/Rescue.h"
+#include "runtime/io/File.h"
 #include "tools/lib/Launch/Cluster.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Libraries.h"
 #include "tools/lib/Launch/Mirror.h"
+#include "tools/lib/Launch/ReplicaSettings.h"
+#include "tools/lib/Launch/SiteJobs.h"
 #include "tools/lib/Launch/Staging.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
 #include <filesystem>
 
 namespace partita::launch {
@@ -55,6 +60,21 @@ const HostSlots &hostOfRankZero(const HostList &placement) {
   return placement.front();
 }
 
+Reach reachOf(const Training &training) {
+  const PipelineOptions &options = training.pipeline;
+  plan::Plan asked = options.merged();
+  if (!training.relays || (!asked.isDiloco() && !options.allowsDiloco))
+    return Reach::direct;
+  int64_t size = std::max<int64_t>(asked.zeroGroup, 1) *
+                 std::max<int64_t>(asked.pipeline.numPipeRanks(), 1);
+  bool holdReplicas = asked.isDiloco() && options.grid.empty() &&
+                      options.planFile.empty() &&
+                      llvm::all_of(training.hosts, [&](const HostSlots &host) {
+                        return host.slots % size == 0;
+                      });
+  return holdReplicas ? Reach::ssh : Reach::sites;
+}
+
 class MpiLauncher : public Launcher {
 public:
   MpiLauncher(const Training &training, const RunDirectory &run);
@@ -65,6 +85,7 @@ public:
   std::string cpuArch() override { return cluster.cpuArch(); }
   Ending run(const HostList &placement, const plan::Plan &compiled,
              Flags flags) override;
+  bool rejectNewcomer(const std::string &reason) override;
   void cleanUp() override { warn(cluster.cleanUp()); }
 
 private:
@@ -80,7 +101,13 @@ private:
   /// again.
   void forEachHost(const HostList &placement,
                    llvm::function_ref<void(const HostSlots &)> prepare);
-  Ending runJob(const HostList &placement, Flags flags);
+  Ending runJob(const HostList &placement, const plan::Plan &compiled,
+                Flags flags);
+  /// Sets `sites`, and refuses a plan that they cannot run.
+  Ending::Plan divide(const HostList &placement, const plan::Plan &compiled);
+  /// Lets the next job go on from `rescues`, and returns true if they hold
+  /// progress.
+  bool keepRescue(const HostList &placement, int64_t period, int64_t firstStep);
   /// Copies the program and starts it once, which finds missing or unlike
   /// libraries before anything large is copied.
   void tryProgram(const HostList &placement);
@@ -90,10 +117,17 @@ private:
 
   const Training &training;
   const RunDirectory &directory;
-  std::unique_ptr<MpiJob> job;
+  std::unique_ptr<SiteJobs> job;
+  /// These are the hosts of each job of the last start, and what they have
+  /// saved.
+  std::vector<HostList> sites;
+  std::vector<CheckpointIndex> rescues;
+  bool hasAskedForDiloco = false, isRelayPriced = false, hasWarned = false;
   std::chrono::steady_clock::time_point signalled;
   /// The job is being stopped for this host, unless it is "".
   std::string returnedHost;
+  /// The job before was stopped for this one.
+  std::string newcomer;
   Cluster cluster;
   Staging staging;
 };
@@ -103,17 +137,12 @@ MpiLauncher::MpiLauncher(const Training &training, const RunDirectory &run)
       cluster(
           training.hosts, training.remote, run, training.pipeline.forGpus,
           /*measuresLinks=*/!training.pipeline.machine, [this] { meanwhile(); },
-          training.programFlags),
+          training.programFlags, reachOf(training)),
       staging(training, run, withAbsolutePaths(training.programFlags)) {
   cluster.waitsOutOutages = training.maxRestarts > 0;
   cluster.checkFitness = [this](Connection &host) {
     staging.checkInputs(host);
   };
-  if (const auto &exposed = cluster.network().publicAddresses; !exposed.empty())
-    training.warn("ranks will listen on public addresses (" +
-                  llvm::join(exposed, ", ") +
-                  ") without encryption or authentication; let a firewall "
-                  "admit only the other hosts, or use a VPN");
   // What a launcher that was killed has left.
   for (const HostSlots &host : training.hosts) {
     connectionTo(host).killRanks();
@@ -152,8 +181,10 @@ void MpiLauncher::tryProgram(const HostList &placement) {
     staging.copyProgram(connectionTo(host));
     cluster.prepareStart(host, directory.program(), {});
     libraries.push_back(
-        {host.name, connectionTo(host).ask(
-                        "sh ./start --libraries && rm -f pids memory")});
+        {host.name,
+         connectionTo(host).ask(
+             std::string("sh ./start --libraries && rm -f pids memory ") +
+             kRescueFile)});
   });
   warn(compareLibraries(libraries));
 }
@@ -185,26 +216,14 @@ void MpiLauncher::meanwhile() {
 
 int MpiLauncher::supervise(const HostList &placement,
                            std::optional<Mirror> &mirror) {
-  job = cluster.start(
-      placement, "start", {/*captures=*/false, SIGTERM, directory.lock()},
+  job = std::make_unique<SiteJobs>(
+      cluster, placement, sites, training.remote,
+      ProcessOptions{/*captures=*/false, SIGTERM, directory.lock()},
       [this](const HostSlots &host) { return gpuVariablesOf(host); });
-  MpiJob &process = *job;
-  auto isAlive = [&](const HostSlots &host) {
-    return connectionTo(host).isAlive();
-  };
-  auto hasEndedRank = [&](const HostSlots &host) {
-    return connectionTo(host).hasEndedRank();
-  };
-  // mpirun may wait for ever for a host that it cannot reach.
-  std::optional<std::chrono::steady_clock::time_point> ending;
-  for (; !process.poll() && llvm::all_of(placement, isAlive); sleepBriefly()) {
-    if (llvm::none_of(placement, hasEndedRank))
-      ending.reset();
-    else if (!ending)
-      ending = std::chrono::steady_clock::now();
-    else if (secondsSince(*ending) > training.remote.timeout)
-      break;
-    if (training.adapts && !ending && returnedHost.empty() &&
+  for (;; sleepBriefly()) {
+    if (std::optional<int> code = job->supervise())
+      return *code;
+    if (training.adapts && !job->isEnding() && returnedHost.empty() &&
         !SignalWatch::pending())
       returnedHost = cluster.takeBackLostHost().value_or("");
     meanwhile();
@@ -217,16 +236,90 @@ int MpiLauncher::supervise(const HostList &placement,
                     error.what());
     }
   }
-  // SIGTERM lets the ranks save, but crashes an mpirun that is already
-  // aborting.
-  if (!ending)
-    process.signal(SIGTERM);
-  return process.waitAtMost(/*seconds=*/5, [] {});
 }
 
-Ending MpiLauncher::run(const HostList &placement, const plan::Plan &,
+Ending::Plan MpiLauncher::divide(const HostList &placement,
+                                 const plan::Plan &compiled) {
+  sites = {placement};
+  if (compiled.isDiloco() && training.relays && placement.size() > 1)
+    sites = divideIntoJobs(
+        placement, connectionTo(placement.front())
+                       .askLines("sh ./start --list-replicas; rm -f pids"));
+  for (const HostList &site : sites) {
+    if (cluster.areOneSite(site))
+      continue;
+    if (!compiled.isDiloco() && !std::exchange(hasAskedForDiloco, true))
+      return Ending::spansSites;
+    const std::string &cause = cluster.network().separation;
+    throw Error("a replica of this plan spans the hosts " + printHosts(site) +
+                ", and must lie within one site; choose --zero-group, --grid "
+                "and --pipeline so that it does" +
+                (cause.empty() ? "" : ". As it is, " + cause));
+  }
+  if (const auto &exposed = cluster.network().publicAddresses;
+      !exposed.empty() && sites.size() < placement.size() &&
+      !std::exchange(hasWarned, true))
+    training.warn("ranks will listen on public addresses (" +
+                  llvm::join(exposed, ", ") +
+                  ") without encryption or authentication; let a firewall "
+                  "admit only the other hosts, or use a VPN");
+  if (sites.size() == 1)
+    return Ending::suits;
+  if (!std::exchange(isRelayPriced, true) && cluster.relayBetween(sites))
+    return Ending::isMispriced;
+  training.say("sites", llvm::join(llvm::map_range(sites, printHosts), " | ") +
+                            ", joined through this host");
+  return Ending::suits;
+}
+
+bool MpiLauncher::keepRescue(const HostList &placement, int64_t period,
+                             int64_t firstStep) {
+  // Handing the shared state to a site that has lost its own takes the link for
+  // at least so many periods.
+  constexpr int64_t kPeriodsOfJoining = 4;
+  std::string folder = training.programFlags.find("--checkpoint").value_or(""),
+              file = joinPath(folder, kRescueFile);
+  int64_t saved = stepOfNewestCheckpoint(folder);
+  // A new rescue has replaced the files of the last one.
+  if (!rescues.empty() || saved >= firstStep)
+    fs::remove(file);
+  if (rescues.empty())
+    return false;
+  CheckpointIndex merged = mergeRescues(rescues);
+  bool hasRebooted =
+      saved >= std::max<int64_t>(firstStep, 1) &&
+      rescues.size() < sites.size() &&
+      llvm::none_of(
+          placement,
+          [this](const HostSlots &host) { return cluster.isLost(host); });
+  if (merged.state.step <=
+      saved + (hasRebooted ? kPeriodsOfJoining * period : 0))
+    return false;
+  writeFile(file, dumpCheckpointIndex(merged));
+  training.say("saved",
+               llvm::formatv("{0} of {1} sites keep their work up to step {2}",
+                             rescues.size(), sites.size(), merged.state.step));
+  // A site gets less far than this without the others.
+  return merged.state.step > firstStep + 2 * period;
+}
+
+bool MpiLauncher::rejectNewcomer(const std::string &reason) {
+  for (const HostSlots &host : cluster.remaining())
+    if (host.name == newcomer) {
+      training.warn(cluster.drop(host, reason));
+      return true;
+    }
+  return false;
+}
+
+Ending MpiLauncher::run(const HostList &placement, const plan::Plan &compiled,
                         Flags flags) {
-  Ending ending = runJob(placement, std::move(flags));
+  int64_t firstStep = findLatestIndex(flags.find("--checkpoint").value_or(""))
+                          .value_or(CheckpointIndex())
+                          .state.step;
+  rescues.clear();
+  Ending ending = runJob(placement, compiled, std::move(flags));
+  ending.hasProgressed = keepRescue(placement, compiled.mixEvery, firstStep);
   // The last host may have come back with an empty disk, or another in its
   // place.
   if (training.adapts && cluster.remaining().empty() && !SignalWatch::pending())
@@ -235,14 +328,18 @@ Ending MpiLauncher::run(const HostList &placement, const plan::Plan &,
   return ending;
 }
 
-Ending MpiLauncher::runJob(const HostList &placement, Flags flags) {
+Ending MpiLauncher::runJob(const HostList &placement,
+                           const plan::Plan &compiled, Flags flags) {
   auto endJob = llvm::make_scope_exit([&] { job.reset(); });
   flags = withAbsolutePaths(flags);
-  returnedHost.clear();
+  newcomer = std::exchange(returnedHost, "");
   signalled = {};
   fs::remove(directory.mirrorMark());
   try {
     tryProgram(placement);
+    Ending ending;
+    if (ending.plan = divide(placement, compiled); ending.plan != Ending::suits)
+      return ending;
     forEachHost(placement, [&](const HostSlots &host) {
       staging.copyInputs(connectionTo(host), flags);
       staging.copyWeights(connectionTo(host), host);
@@ -258,7 +355,9 @@ Ending MpiLauncher::runJob(const HostList &placement, Flags flags) {
     }
     for (const HostSlots &host : placement)
       cluster.prepareStart(host, directory.program(), flags.words());
-    Ending ending{supervise(placement, mirror)};
+    ending.exitCode = supervise(placement, mirror);
+    if (sites.size() > 1)
+      rescues = job->collectRescues();
     ending.returnedHost = returnedHost;
     if (ending.exitCode != kSuccess)
       warn(cluster.dropLostHosts());

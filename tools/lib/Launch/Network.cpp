@@ -7,6 +7,7 @@
 
 #include "tools/lib/Launch/Network.h"
 #include "runtime/io/File.h"
+#include "tools/lib/Launch/Uplinks.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <arpa/inet.h>
@@ -80,10 +81,33 @@ public:
       startServer(*host->connection);
     for (size_t from = 0; from < hosts.size(); ++from)
       visitOthers(from, measures);
+    for (size_t host = 0; host < hosts.size(); ++host)
+      network.sites.push_back(siteOf(host));
     return network;
   }
 
 private:
+  void explain(const std::string &cause) {
+    if (network.separation.empty())
+      network.separation = cause;
+  }
+
+  /// Returns the first site with which `host` connects both ways, or its own.
+  size_t siteOf(size_t host) const {
+    for (size_t site : network.sites)
+      if (llvm::none_of(llvm::seq(host), [&](size_t other) {
+            return network.sites[other] == site && apart.count({other, host});
+          }))
+        return site;
+    return host;
+  }
+
+  /// Containers at different sites may have one address, so each server has its
+  /// own token.
+  std::string tokenOf(size_t host) const {
+    return token + "-" + std::to_string(host) + "-";
+  }
+
   std::string commandOn(const Connection &host) const {
     return (host.isLocal ? shellQuote(program) : "./partita-probe") + " ";
   }
@@ -100,18 +124,19 @@ private:
       if (address.empty())
         address = host->facts.loginAddress;
       if (address.empty())
-        throw Error("host " + connection.name +
-                    " has no IPv4 address here; give its address in --hosts");
-      if (!takesPart)
+        explain("host " + connection.name +
+                " has no IPv4 address here; give its address in --hosts");
+      if (!takesPart || address.empty())
         continue;
       Process route(Words{program, "route", address}, {/*captures=*/true});
       route.wait(throwIfInterrupted);
       Reply reply(route.output);
       if (reply.failed())
-        throw Error("this host has no route to host " + connection.name + " (" +
-                    address + "): " + reply.reason() +
-                    "; a login through a jump host is not enough for Open MPI");
-      own = reply.word(1);
+        explain("this host has no route to host " + connection.name + " (" +
+                address + "): " + reply.reason() +
+                "; a login through a jump host is not enough for Open MPI");
+      else
+        own = reply.word(1);
     }
     // A host's own name often stands for its loopback interface.
     for (auto [host, address] : llvm::zip(hosts, addresses))
@@ -126,9 +151,9 @@ private:
     if (!host.isLocal)
       host.push({program}, ".");
     size_t seconds = 60 + 5 * hosts.size() * hosts.size();
-    Reply reply(host.ask(
-        llvm::formatv("{0}serve {1} {2} {3}; true", commandOn(host), token,
-                      shellQuote(first ? first : "1024"), seconds)));
+    Reply reply(host.ask(llvm::formatv(
+        "{0}serve {1} {2} {3}; true", commandOn(host), tokenOf(servers.size()),
+        shellQuote(first ? first : "1024"), seconds)));
     if (reply.failed())
       throw Error("host " + host.name + " cannot listen on a TCP port: " +
                   (reply.text.empty()
@@ -142,30 +167,36 @@ private:
     // More links of a host than these are taken to be like the usual one.
     constexpr size_t kMostMeasured = 7;
     Connection &host = *hosts[from]->connection;
-    std::string script;
+    std::string script = "true";
+    std::vector<size_t> visited;
     for (size_t step = 1; step < hosts.size(); ++step) {
       size_t to = (from + step) % hosts.size();
+      if (addresses[from].empty() || addresses[to].empty())
+        apart.insert(std::minmax(from, to));
+      if (apart.count(std::minmax(from, to)))
+        continue;
+      visited.push_back(to);
       script += llvm::formatv(
-          "{0}{1} {2} {3} {4} || exit; ", commandOn(host),
-          measures && step <= kMostMeasured ? "measure" : "reach", token,
+          "; {0}{1} {2} {3} {4}", commandOn(host),
+          measures && step <= kMostMeasured ? "measure" : "reach", tokenOf(to),
           shellQuote(addresses[to]), shellQuote(servers[to].word(0)));
     }
     Words lines = host.askLines(script);
-    lines.resize(hosts.size() - 1);
-    for (auto [index, line] : llvm::enumerate(lines)) {
-      size_t to = (from + index + 1) % hosts.size();
+    lines.resize(visited.size());
+    for (auto [to, line] : llvm::zip(visited, lines)) {
       const std::string &peer = hosts[to]->connection->name;
       Reply reply(line);
-      if (reply.failed())
-        throw Error(
-            llvm::formatv("host {0} cannot connect to TCP port {1} of host {2} "
-                          "({3}): {4}; a job on several hosts needs more than "
-                          "ssh between them. "
-                          "Let the firewall of {2} accept TCP ports 1024 to "
-                          "65535 from the other hosts, "
-                          "join them with a VPN, or train on one host",
-                          host.name, servers[to].word(0), peer, addresses[to],
-                          reply.reason()));
+      if (reply.failed()) {
+        apart.insert(std::minmax(from, to));
+        explain(llvm::formatv(
+            "host {0} cannot connect to TCP port {1} of host {2} ({3}): {4}; a "
+            "job on several hosts needs more than ssh between them. Let the "
+            "firewall of {2} accept TCP ports 1024 to 65535 from the other "
+            "hosts, join them with a VPN, or train on one host",
+            host.name, servers[to].word(0), peer, addresses[to],
+            reply.reason()));
+        continue;
+      }
       hosts[from]->interfaces.insert(reply.word(0));
       if (isPublic(reply.word(1)))
         network.publicAddresses.insert(reply.word(1));
@@ -182,6 +213,8 @@ private:
   /// These are in the order of `hosts`.
   Words addresses;
   std::vector<Reply> servers;
+  /// These pairs of hosts do not connect.
+  std::set<std::pair<size_t, size_t>> apart;
   Network network;
 };
 
@@ -189,8 +222,42 @@ private:
 
 Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures) {
   if (hosts.size() < 2 || llvm::all_of(hosts, isLauncher))
-    return {};
+    return {{}, {}, "", std::vector<size_t>(hosts.size())};
   return Probe(hosts).run(measures);
+}
+
+bool priceRelay(llvm::ArrayRef<Member *> hosts, llvm::ArrayRef<size_t> groups,
+                Network &network) {
+  constexpr double kClearly = 1.3;
+  auto all = llvm::map_to_vector(
+      hosts, [](Member *each) { return each->connection.get(); });
+  std::vector<cost::AlphaBeta> uplinks = timeUplinks(all);
+  bool isSlower = false;
+  for (size_t a = 0; a < all.size(); ++a)
+    for (size_t b = 0; b < a; ++b) {
+      if (groups[a] == groups[b] || (all[a]->isLocal && all[b]->isLocal))
+        continue;
+      cost::AlphaBeta &link =
+          network.links[std::minmax(all[a]->name, all[b]->name)];
+      cost::AlphaBeta before =
+          std::exchange(link, {uplinks[a].alpha + uplinks[b].alpha,
+                               std::max(uplinks[a].beta, uplinks[b].beta)});
+      isSlower |= link.beta > kClearly * before.beta;
+    }
+  // A host that is faster by itself shares a narrow link with the others: this
+  // host's.
+  size_t slowest =
+      llvm::max_element(uplinks,
+                        [](auto a, auto b) { return a.beta < b.beta; }) -
+      uplinks.begin();
+  if (llvm::none_of(hosts, isLauncher) &&
+      kClearly * timeUplinks(all[slowest]).front().beta < uplinks[slowest].beta)
+    network.advice =
+        llvm::formatv("all traffic between the sites crosses the link of this "
+                      "host, which leaves {0} {1:F0} Mbit/s; start partita "
+                      "train at the site with the best link to mix more often",
+                      all[slowest]->name, 8e-6 / uplinks[slowest].beta);
+  return isSlower;
 }
 
 } // namespace partita::launch

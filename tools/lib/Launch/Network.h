@@ -33,12 +33,23 @@ struct Network {
   std::map<std::pair<std::string, std::string>, cost::AlphaBeta> links;
   /// If the links could not be tried, this says why.
   std::string obstacle = {};
+  /// Each host has the index of the first of its site. Hosts of a site reach
+  /// each other.
+  std::vector<size_t> sites = {};
+  /// This names two hosts and a port that do not connect, if there are any.
+  std::string separation = {};
+  /// This tells the user how to get a faster relay, or is "".
+  std::string advice = {};
 };
 
 /// Connects every host to every other as Open MPI will, and notes their
 /// interfaces. With `measures`, it also times the links, one after the other.
-/// Throws an `Error` that names the hosts and the port that do not connect.
 Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures);
+
+/// Gives hosts of different `groups` the cost of the way through this host.
+/// Returns true if that is clearly slower than a link that was known.
+bool priceRelay(llvm::ArrayRef<Member *> hosts, llvm::ArrayRef<size_t> groups,
+                Network &network);
 
 } // namespace partita::launch
 

@@ -50,6 +50,9 @@ static int execute(Words &command) {
     // Ctrl-C also ends the reader in `partita train | tee`, before the save.
     std::signal(SIGPIPE, SIG_IGN);
   }
+  if (options.stream >= 0)
+    for (int each : {STDIN_FILENO, STDOUT_FILENO})
+      dup2(options.stream, each);
   if (options.inherited >= 0)
     fcntl(options.inherited, F_SETFD, 0);
   _exit(main());

@@ -25,6 +25,8 @@ struct ProcessOptions {
   int orphanSignal = SIGKILL;
   /// A descriptor that stays open in the child.
   int inherited = -1;
+  /// This socket takes the place of stdin and stdout.
+  int stream = -1;
 };
 
 /// A child in a session of its own, so that Ctrl-C reaches only the parent,

@@ -10,6 +10,7 @@
 #include "dialects/NN/IR/NNDialect.h"
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Calibration/MachineWriter.h"
+#include "passes/Plan/Search/DilocoSearch.h"
 #include "runtime/io/File.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
@@ -87,6 +88,9 @@ void CacheKey::add(const Placement &placement) {
   addText(llvm::formatv("{0} {1}", options.ranks, placement.dropped.size()));
   for (const auto &[key, value] : plan::describeSettings(options))
     addText(value);
+  if (options.merged().isDiloco() && options.merged().mixEvery == 0 &&
+      options.expectedSteps > 0)
+    addText(llvm::Twine(planner::periodForSteps(options.expectedSteps)));
   // Other uses of the seed show in the imported model.
   if (!options.lora.empty())
     addText(llvm::Twine(options.seed));

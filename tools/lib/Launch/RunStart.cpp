@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/RunStart.h"
+#include "runtime/checkpoint/Rescue.h"
 #include "runtime/checkpoint/Store.h"
 #include "runtime/io/AdapterWeights.h"
 #include "runtime/io/File.h"
@@ -100,7 +101,8 @@ void RunStart::move(const Path &from, const Path &to) {
 /// Directories of the options may also hold files of the user, so only what a
 /// run writes there is listed.
 std::vector<fs::path> RunStart::listWork() const {
-  std::vector<Path> work = {pathOf("--metrics")};
+  std::vector<Path> work = {pathOf("--metrics"),
+                            pathOf("--checkpoint") / kRescueFile};
   llvm::append_range(work, listCheckpoints(pathOf("--checkpoint")));
   for (const Path &directory : {pathOf("--save"), pathOf("--keep-best"),
                                 Path(run.pathOf(run_files::kBest))})

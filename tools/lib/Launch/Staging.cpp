@@ -46,9 +46,39 @@ static bool readsWeights(const HostSlots &host, const fs::path &link) {
   });
 }
 
+bool Staging::staysAtSites(const Flag &flag) const {
+  return flags.find("--own-data") && !flag.isDataset() &&
+         (flag.name == "--data" || flag.name == "--eval-data");
+}
+
+/// Sites have other users and homes, so a path may also begin at their login
+/// directories.
+static std::string findOwnData(Connection &host, const Flag &flag) {
+  fs::path path = flag.value;
+  std::string near = path.lexically_proximate(fs::current_path()),
+              places = shellQuote(path) + " " + shellQuote(near);
+  if (const char *home = std::getenv("HOME"))
+    places += " " + shellQuote(path.lexically_proximate(home));
+  std::string found = host.ask("cd \"$OLDPWD\"; for each in " + places +
+                               "; do if [ -e \"$each\" ]; then realpath -s -- "
+                               "\"$each\"; break; fi; done");
+  if (found.empty())
+    throw Error(flag.name + ": host " + host.name + " has neither '" +
+                flag.value + "' nor '" + near +
+                "' in its login directory, and --own-data copies no samples");
+  return found;
+}
+
 void Staging::checkInputs(Connection &host) const {
+  if (!training.preparation.empty()) {
+    training.say("preparing", host.name);
+    host.run("cd \"$OLDPWD\" && sh -c " + shellQuote(training.preparation));
+  }
   for (const Flag &flag : flags)
-    if (flag.isInput() && !fileExists(flag.file()) && !host.has(flag.value))
+    if (staysAtSites(flag))
+      findOwnData(host, flag);
+    else if (flag.isInput() && !fileExists(flag.file()) &&
+             !host.has(flag.value))
       throw Error(flag.name + ": '" + flag.value +
                   "' exists neither here nor on host " + host.name);
 }
@@ -81,7 +111,12 @@ void Staging::copyInput(Connection &host, const Flag &flag) {
                            .lexically_relative(path.parent_path())
                            .string() +
                        "/";
-  if (host.isLocal || !fileExists(path) || host.hasSame(path, {filter})) {
+  if (staysAtSites(flag)) {
+    path = findOwnData(host, flag);
+    copied.set({flag.name, staged});
+  }
+  if (staysAtSites(flag) || host.isLocal || !fileExists(path) ||
+      host.hasSame(path, {filter})) {
     host.run("rm -rf " + parent + " && mkdir -p " + parent + " && ln -s " +
              shellQuote(path) + " " + quoted);
     return;

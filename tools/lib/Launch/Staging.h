@@ -20,7 +20,7 @@ public:
   Staging(const Training &training, const RunDirectory &run, Flags flags)
       : training(training), directory(run), flags(std::move(flags)) {}
 
-  /// Refuses an input that is neither here nor on the host.
+  /// Runs --prepare, and refuses an input that is neither here nor on the host.
   void checkInputs(Connection &host) const;
   void copyProgram(Connection &host) const;
   void copyInputs(Connection &host, const Flags &current);
@@ -32,6 +32,7 @@ public:
 
 private:
   void copyInput(Connection &host, const Flag &flag);
+  bool staysAtSites(const Flag &flag) const;
 
   const Training &training;
   const RunDirectory &directory;

@@ -58,7 +58,8 @@ withScratch(llvm::function_ref<Result(const RunDirectory &)> visit) {
 }
 
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
-                                   std::optional<bool> forGpus) {
+                                   std::optional<bool> forGpus,
+                                   bool allowsSites) {
   remote.complete();
   return withScratch<Survey>([&](const RunDirectory &run) {
     if (hosts.empty())
@@ -66,7 +67,8 @@ llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
           {{"this host", HostFacts::ofThisHost(/*asksGpus=*/true), 0}}, {},
           forGpus);
     Cluster cluster(hosts, remote, run, /*asksGpus=*/true,
-                    /*measuresLinks=*/true, throwIfInterrupted);
+                    /*measuresLinks=*/true, throwIfInterrupted, /*flags=*/{},
+                    allowsSites ? Reach::sites : Reach::direct);
     std::vector<DetectedHost> all;
     for (const HostSlots &host : hosts)
       all.push_back({host.name, cluster.memberOf(host).facts, host.slots});

@@ -24,9 +24,11 @@ struct Survey {
 
 /// Describes `hosts`, or this host if there are none. A host without a number
 /// of slots has a device for each GPU, or else one for all its cores. Without
-/// `forGpus`, the devices are GPUs if all hosts have some.
+/// `forGpus`, the devices are GPUs if all hosts have some. With `allowsSites`,
+/// hosts need not reach each other.
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
-                                   std::optional<bool> forGpus);
+                                   std::optional<bool> forGpus,
+                                   bool allowsSites = false);
 
 /// A program that measures all hosts at once, such as that of `partita
 /// profile`.

@@ -9,6 +9,7 @@
 #include "dialects/Partita/PartitaDialect.h"
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
+#include "runtime/checkpoint/Rescue.h"
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
 #include "runtime/io/TrainingNotes.h"
@@ -17,6 +18,7 @@
 #include "tools/lib/Launch/Datasets.h"
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/ProgramCache.h"
+#include "tools/lib/Launch/ReplicaSettings.h"
 #include "tools/lib/Launch/RunMachine.h"
 #include "tools/lib/Launch/RunStart.h"
 #include "llvm/ADT/StringExtras.h"
@@ -54,10 +56,14 @@ struct Status {
     outcome = stringOrEmpty(memberOf(json, "outcome"));
     unbalanced = stringOrEmpty(memberOf(json, "unbalanced"));
     hasRightKernels = stringOrEmpty(memberOf(json, "kernels")) == "right";
+    isRescueUnfit = stringOrEmpty(memberOf(json, "rescue")) == "unfit";
+    message = stringOrEmpty(memberOf(json, "message"));
+    step = integerOf(memberOf(json, "step")).value_or(0);
   }
 
-  std::string outcome, unbalanced;
-  bool hasRightKernels = false;
+  std::string outcome, message, unbalanced;
+  int64_t step = 0;
+  bool hasRightKernels = false, isRescueUnfit = false;
 };
 
 /// Returns the mean seconds of a step in the last job of a run, or 0.
@@ -99,7 +105,11 @@ private:
   void prepareStart();
   void recordOptions();
   void acceptStart();
+  CacheKey keyOf(const Placement &placement) const;
   void provideProgram(const Placement &placement);
+  plan::Plan installedPlan() const;
+  /// Installs a program for the hosts that are left.
+  Placement planAndCompile();
   /// Runs the installed program on `devices`, with the checks that are due.
   Ending launch(const Placement &placement, const plan::Plan &compiled);
   /// Corrects the machine after a job that has ended for that, and returns why
@@ -128,6 +138,8 @@ private:
   double compileSeconds = 0;
   /// These count the new plans for changed speeds and for too little memory.
   int rebalancings = 0, shrinkings = 0;
+  /// True once the search has chosen an exact plan that the sites cannot run.
+  bool needsDiloco = false;
 };
 
 Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
@@ -198,10 +210,48 @@ void Supervisor::acceptStart() {
     training.say("note", note);
 }
 
-void Supervisor::provideProgram(const Placement &placement) {
+CacheKey Supervisor::keyOf(const Placement &placement) const {
   CacheKey key = inputs;
   key.add(placement);
   key.add(build);
+  return key;
+}
+
+plan::Plan Supervisor::installedPlan() const {
+  return plan::readPlanFile(directory.program() + ".src/plan.json",
+                            [](auto, const auto &) {})
+      .value_or(plan::Plan());
+}
+
+Placement Supervisor::planAndCompile() {
+  Placement placement = machine->place(launcher->hosts());
+  if (needsDiloco) {
+    placement.options.gossip = dist::GossipChoice::diloco();
+    placement.options.outer.bits =
+        placement.options.outer.bits.value_or(dist::OuterChoice::kAllowedBits);
+  }
+  bool isFirst = installed.str() == CacheKey().str();
+  std::optional<CheckpointIndex> latest;
+  if (!isFirst || !training.beginsAnew)
+    latest = findLatestIndex(pathOf("--checkpoint"));
+  if (!latest && pathOf("--resume") != "auto")
+    latest = findLatestIndex(pathOf("--resume"));
+  Placement kept = placement;
+  bool continues = latest && keepReplicas(*latest, kept.options);
+  // The ranks of a replica must find their shards in its files.
+  if (continues && !isFirst && kept.options.zeroGroup > 1 && !kept.options.zero)
+    kept.options.zero = installedPlan().zero;
+  if (!continues || cache.has(keyOf(placement))) {
+    provideProgram(placement);
+    if (!continues || mixesAs(installedPlan(), kept.options))
+      return placement;
+  }
+  provideProgram(kept);
+  return kept;
+}
+
+void Supervisor::provideProgram(const Placement &placement) {
+  CacheKey key = keyOf(placement);
   bool isFirst = installed.str() == CacheKey().str();
   if (std::exchange(installed, key).str() == key.str())
     return;
@@ -263,6 +313,21 @@ std::string Supervisor::adapt(const Placement &placement,
                               const plan::Plan &compiled, const Ending &ending,
                               const Status &status) {
   constexpr int kMostShrinkings = 3;
+  if (ending.plan == Ending::spansSites) {
+    needsDiloco = true;
+    return "only DiLoCo trains through ssh alone";
+  }
+  if (ending.plan == Ending::isMispriced) {
+    machine = std::make_unique<RunMachine>(training, *launcher, directory);
+    return "DiLoCo's way through this host is slower than the direct links, "
+           "which --relay off would use";
+  }
+  if (status.isRescueUnfit &&
+      fs::remove(joinPath(pathOf("--checkpoint"), kRescueFile)))
+    return "the run has to go back to its last checkpoint";
+  if (status.outcome == "failed" && status.step == 0 &&
+      launcher->rejectNewcomer(status.message))
+    return "the job cannot start with the host that has returned";
   if (shrinkings < kMostShrinkings)
     if (std::string found = machine->learnMemory(placement, compiled.devices,
                                                  ending.memoryReports);
@@ -285,8 +350,7 @@ int Supervisor::runWithRestarts() {
   Words initialCheckpoints;
   int64_t restarts = 0;
   for (bool isFirst = true;; isFirst = false) {
-    Placement placement = machine->place(launcher->hosts());
-    provideProgram(placement);
+    Placement placement = planAndCompile();
     if (isFirst) {
       initialCheckpoints = listCheckpoints(pathOf("--checkpoint"));
       // With no config to lose, even a launcher that is killed at once leaves
@@ -296,13 +360,11 @@ int Supervisor::runWithRestarts() {
         recordOptions();
     }
     throwIfInterrupted();
-    plan::Plan compiled =
-        plan::readPlanFile(directory.program() + ".src/plan.json",
-                           [](auto, const auto &) {})
-            .value_or(plan::Plan());
+    plan::Plan compiled = installedPlan();
     Words earlierCheckpoints = listCheckpoints(pathOf("--checkpoint"));
     Ending ending = launch(placement, compiled);
-    if (listCheckpoints(pathOf("--checkpoint")) != earlierCheckpoints)
+    if (listCheckpoints(pathOf("--checkpoint")) != earlierCheckpoints ||
+        ending.hasProgressed)
       restarts = 0;
     Status status(pathOf("--status"));
     if (status.outcome == "finished" || start.hasBegun())
@@ -314,8 +376,12 @@ int Supervisor::runWithRestarts() {
     if (int signal = SignalWatch::pending())
       return status.outcome == "failed" ? kFailure : 128 + signal;
     // --resume DIR holds only until this run has a checkpoint of its own.
-    if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints)
+    if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints) {
       flags.set({"--resume", "auto"});
+      // A job that fails after its last step may be repeated with fewer
+      // replicas.
+      flags.set({"--if-finished", "note"});
+    }
     if (std::string reason = adapt(placement, compiled, ending, status);
         !reason.empty()) {
       training.warn("planning again, because " + reason);
@@ -396,6 +462,15 @@ std::string Training::complete(const std::string &modelName) {
   };
   if (processes == false && !hosts.empty())
     return "--processes off keeps all ranks on this host; leave out --hosts";
+  if (programFlags.find("--own-data") && !hosts.empty() &&
+      !pipeline.merged().changesAlgorithm())
+    return "--own-data needs replicas; give --sync diloco";
+  if (!preparation.empty() && hosts.empty())
+    return "--prepare runs on the hosts of --hosts, which is not given";
+  if (std::string hint; pipeline.expectedSteps == 0)
+    pipeline.expectedSteps =
+        parseWholeNumber(programFlags.find("--steps").value_or(""), hint)
+            .value_or(0);
   orElse(runDirectory, modelName + ".run");
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };
   orElse(trainedModel, inRun(run_files::kOnnx));

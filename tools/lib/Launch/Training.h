@@ -86,6 +86,10 @@ public:
   bool beginsAnew = false;
   /// Whether lost hosts may return, and changed speeds lead to a new plan.
   bool adapts = true;
+  /// Whether DiLoCo has a job for each site.
+  bool relays = true;
+  /// Each host runs this shell command before its inputs are looked for.
+  std::string preparation;
   /// --speeds gives these times of an earlier run's ranks.
   std::optional<cost::RunSpeeds> speeds;
 };

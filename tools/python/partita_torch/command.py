@@ -65,6 +65,12 @@ def list_options() -> dict[str, str]:
 
 def detect_gpus(options: Mapping[str, Any]) -> list[int]:
     """The compute capability of each GPU that a run with these options finds."""
+    listed = options.get("hosts") or ""
+    names = listed if isinstance(listed, list) else listed.split(",")
+    # Hosts that are asked one by one try no connection to each other.
+    if len(names) > 1:
+        each = [detect_gpus({**options, "hosts": name}) for name in names]
+        return [*itertools.chain(*each)] if all(each) else []
     words = [find_partita(), "machines", "--detect"]
     for key in ("hosts", "ssh", "remote_dir", "host_timeout"):
         if value := options.get(key):

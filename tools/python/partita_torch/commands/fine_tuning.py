@@ -17,7 +17,7 @@ from .. import command
 from ..errors import InputError
 from ..models import pretrained
 from ..text.data_folder import list_images
-from . import preparation, train_request
+from . import own_data, preparation, train_request
 from .project import NotPackable, Project, is_prepared
 from .train_request import TrainRequest
 
@@ -56,28 +56,40 @@ def run(argv: Sequence[str]) -> NoReturn:
         )
     except InputError as error:
         request.parser.error(str(error))
+    has_data = not (given.get("own_data") and given.get("hosts"))
     for file in (*own.data, *(own.eval_data or ())):
-        if not file.exists():
+        if has_data and not file.exists():
             raise InputError(
                 f"'{file}' does not exist; expected a file of samples or a folder"
             )
     name = re.sub(r"[^\w.-]", "_", Path(os.path.abspath(own.model)).name)
     directory = Path(given.get("run_dir", f"{name}.run"))
-    defaults = _complete(request)
-    project = Project(request, directory / "inputs", name)
+    defaults = _complete(request, has_data)
+    project = Project(own, directory / "inputs", name)
+
+    def prepare() -> tuple[list[str], dict[str, Any]]:
+        at_sites = [] if has_data else own_data.words_for(own, directory)
+        words, facts = project.prepare(has_data)
+        return [*words, *at_sites], facts
+
     try:
-        words, facts = project.prepare()
+        words, facts = prepare()
     except NotPackable as error:
         if "pack_samples" not in defaults or project.has_preferences:
             raise
         print(f"note: the samples are not packed, because {error}")
         own.pack_samples = defaults["pack_samples"] = False
-        words, facts = project.prepare()
+        words, facts = prepare()
     chosen = usual | _training_defaults(given, facts) | devices
     if own.no_dropout and project.has_preferences:
         defaults["no_dropout"] = True
     print("defaults ", _spell(defaults | chosen))
     checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
+    if not has_data and own.rehearse is not False:
+        print(
+            "note: nothing is rehearsed, because the samples are at the sites"
+        )
+        own.rehearse = False
     if given.get("restart") or not any(checkpoints.glob("step-*")):
         model, data = Path(words[0]), Path(words[1].removeprefix("--data="))
         _check_step(own, model, data, chosen | given)
@@ -121,7 +133,7 @@ def _devices(given: Mapping[str, Any]) -> dict[str, Any]:
     return {key: each for key, each in chosen.items() if key not in given}
 
 
-def _complete(request: TrainRequest) -> dict[str, Any]:
+def _complete(request: TrainRequest, has_data: bool) -> dict[str, Any]:
     """Fills in the defaults of export and tokenize, and returns them."""
     own = request.own
     config = pretrained.find_config(own.model)
@@ -142,7 +154,7 @@ def _complete(request: TrainRequest) -> dict[str, Any]:
         ):
             own.max_images = np.load(images, mmap_mode="r").shape[1]
         return defaults
-    if has_tower and not own.max_images and not own.task:
+    if has_data and has_tower and not own.max_images and not own.task:
         held_out = (
             [] if is_prepared(own.eval_data or []) else own.eval_data or []
         )

@@ -23,7 +23,6 @@ from ..staging import staged
 from ..text.data_folder import Request, list_images
 from ..text.records import Preference
 from . import preparation
-from .train_request import TrainRequest
 
 # Larger files of a model are known by their size and time.
 _MAX_READ_BYTES = 64 << 20
@@ -56,8 +55,10 @@ class NotPackable(InputError):
 class Project:
     """Makes the inputs of `partita train`, or finds them made."""
 
-    def __init__(self, request: TrainRequest, folder: Path, name: str) -> None:
-        self._own, self._folder, self._name = request.own, folder, name
+    def __init__(
+        self, own: argparse.Namespace, folder: Path, name: str
+    ) -> None:
+        self._own, self._folder, self._name = own, folder, name
         self.has_preferences = bool(self._own.preferences)
         source = hub.find_file(self._own.model, "config.json")
         if not source:
@@ -76,8 +77,19 @@ class Project:
             else source.parent.name
         )
 
-    def prepare(self) -> tuple[list[str], dict[str, Any]]:
+    def prepare(self, has_data: bool) -> tuple[list[str], dict[str, Any]]:
         """Returns the words that name the inputs, and what is known of them."""
+        own = self._own
+        words, facts = self.prepare_data() if has_data else ([], {})
+        # With dropout, the policy would differ from the reference from the start.
+        own.no_dropout |= self.has_preferences
+        own.num_labels = own.num_labels or self._count_classes(facts)
+        model, loss = self._export()
+        facts["loss"] = loss | ({"loss": "dpo"} if self.has_preferences else {})
+        return [os.path.join(".", model), *words], facts
+
+    def prepare_data(self) -> tuple[list[str], dict[str, Any]]:
+        """Does the same without the model."""
         own = self._own
         facts: dict[str, Any] = {}
         if is_prepared(own.data):
@@ -97,12 +109,7 @@ class Project:
             classes = facts.get("classes") or own.classes
             data, _ = self._tokenize(own.eval_data, classes=classes, show=0)
             words.append(f"--eval-data={data}")
-        # With dropout, the policy would differ from the reference from the start.
-        own.no_dropout |= self.has_preferences
-        own.num_labels = own.num_labels or self._count_classes(facts)
-        model, loss = self._export()
-        facts["loss"] = loss | ({"loss": "dpo"} if self.has_preferences else {})
-        return [os.path.join(".", model), *words], facts
+        return words, facts
 
     def _count_classes(self, facts: Mapping[str, Any]) -> int | None:
         """Returns the size of a new head, if the model's own does not fit."""

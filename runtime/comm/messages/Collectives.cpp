@@ -12,7 +12,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "comm/mpi/Collectives.h"
+#include "comm/messages/Collectives.h"
 
 #include <algorithm>
 #include <cstring>

@@ -13,11 +13,11 @@
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_COMM_MPI_COLLECTIVES_H
-#define PARTITA_COMM_MPI_COLLECTIVES_H
+#ifndef PARTITA_COMM_MESSAGES_COLLECTIVES_H
+#define PARTITA_COMM_MESSAGES_COLLECTIVES_H
 
 #include "comm/combine/Patterns.h"
-#include "comm/mpi/Channel.h"
+#include "comm/messages/Channel.h"
 
 namespace partita {
 
@@ -103,4 +103,4 @@ private:
 
 } // namespace partita
 
-#endif // PARTITA_COMM_MPI_COLLECTIVES_H
+#endif // PARTITA_COMM_MESSAGES_COLLECTIVES_H

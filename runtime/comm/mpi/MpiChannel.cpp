@@ -1,20 +1,16 @@
-//===- Channel.cpp - Nonblocking messages of one group ----------*- C++ -*-===//
+//===- MpiChannel.cpp - A channel over MPI --------------------------------===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM
-// Exceptions.
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// Implements Channel.h.
-//
-//===----------------------------------------------------------------------===//
 
-#include "comm/mpi/Channel.h"
+#include "comm/mpi/MpiChannel.h"
 
 #include "device/stream/Turn.h"
 
 #include <algorithm>
+#include <cstring>
 #include <sys/prctl.h>
 
 using namespace partita;
@@ -41,12 +37,19 @@ static void forPieces(const Message &message, const Function &function) {
              static_cast<int>(std::min(kMessageBytes, message.bytes - done)));
 }
 
-Channel::Channel(MPI_Comm comm, const Failure &failure)
+/// Returns the place for MPI to write a new request to.
+static MPI_Request *addTo(Channel::Requests &requests, std::int64_t bytes) {
+  static_assert(sizeof(MPI_Request) <= sizeof(std::uint64_t));
+  requests.largestBytes = std::max(requests.largestBytes, bytes);
+  return reinterpret_cast<MPI_Request *>(&requests.handles.emplace_back());
+}
+
+MpiChannel::MpiChannel(MPI_Comm comm, const Failure &failure)
     : comm(comm), failure(failure) {
   MPI_Comm_set_errhandler(comm, MPI_ERRORS_RETURN);
 }
 
-Channel::~Channel() {
+MpiChannel::~MpiChannel() {
   int finalized = 0;
   MPI_Finalized(&finalized);
   // Freeing is collective; after a failure the others may never come.
@@ -54,20 +57,20 @@ Channel::~Channel() {
     MPI_Comm_free(&comm);
 }
 
-void Channel::receive(Requests &requests, const Message &message,
-                      MessageKind kind) {
+void MpiChannel::receive(Requests &requests, const Message &message,
+                         MessageKind kind) {
   forPieces(message, [&](char *data, int bytes) {
     checkMpi(MPI_Irecv(data, bytes, MPI_BYTE, message.peer,
-                       static_cast<int>(kind), comm, requests.add(bytes)),
+                       static_cast<int>(kind), comm, addTo(requests, bytes)),
              "MPI_Irecv");
   });
 }
 
-void Channel::send(Requests &requests, const Message &message,
-                   MessageKind kind) {
+void MpiChannel::send(Requests &requests, const Message &message,
+                      MessageKind kind) {
   forPieces(message, [&](char *data, int bytes) {
     checkMpi(MPI_Isend(data, bytes, MPI_BYTE, message.peer,
-                       static_cast<int>(kind), comm, requests.add(bytes)),
+                       static_cast<int>(kind), comm, addTo(requests, bytes)),
              "MPI_Isend");
   });
   sentBytes += message.bytes;
@@ -87,8 +90,11 @@ static void rest(Microseconds time) {
 /// what that has completed.
 static constexpr int kLooksAfterNap = 4;
 
-void Channel::await(Requests &requests) {
-  std::vector<MPI_Request> &handles = requests.handles;
+void MpiChannel::await(Requests &requests) {
+  std::vector<MPI_Request> handles(requests.handles.size());
+  for (std::size_t i = 0; i < handles.size(); ++i)
+    std::memcpy(static_cast<void *>(&handles[i]), &requests.handles[i],
+                sizeof(MPI_Request));
   std::vector<int> finished(handles.size());
   Microseconds message = speed.timeOf(requests.largestBytes);
   Turn::Clock::time_point lastNews = Turn::Clock::now();
@@ -112,25 +118,15 @@ void Channel::await(Requests &requests) {
       looks = nap > Microseconds::zero() ? kLooksAfterNap : 1;
     }
   }
-  handles.clear();
+  requests.handles.clear();
   requests.largestBytes = 0;
-}
-
-void Channel::exchange(const std::vector<Message> &receives,
-                       const std::vector<Message> &sends) {
-  Requests requests;
-  for (const Message &message : receives)
-    receive(requests, message, MessageKind::exchange);
-  for (const Message &message : sends)
-    send(requests, message, MessageKind::exchange);
-  await(requests);
 }
 
 // One large message each way would not use both directions of a TCP link: the
 // receiver's answer that lets the second begin queues behind the first.
 // Segments need no answer.
-void Channel::stream(std::vector<Lane> lanes,
-                     const std::function<void()> &moved) {
+void MpiChannel::stream(std::vector<Lane> lanes,
+                        const std::function<void()> &moved) {
   constexpr std::size_t kWindow = 16;
   std::vector<MPI_Request> handles(lanes.size() * kWindow, MPI_REQUEST_NULL);
   auto postNext = [&](std::size_t place) {
@@ -182,25 +178,26 @@ void Channel::stream(std::vector<Lane> lanes,
   }
 }
 
-void Channel::allGather(const void *mine, void *all, std::int64_t bytes) {
+void MpiChannel::allGather(const void *mine, void *all, std::int64_t bytes) {
   Requests requests;
   checkMpi(MPI_Iallgather(mine, static_cast<int>(bytes), MPI_BYTE, all,
                           static_cast<int>(bytes), MPI_BYTE, comm,
-                          requests.add(bytes)),
+                          addTo(requests, bytes)),
            "MPI_Iallgather");
   await(requests);
 }
 
-void Channel::broadcast(void *data, std::int64_t bytes, int root) {
+void MpiChannel::broadcast(void *data, std::int64_t bytes, int root) {
   forPieces({root, data, bytes}, [&](char *piece, int size) {
     Requests requests;
-    checkMpi(MPI_Ibcast(piece, size, MPI_BYTE, root, comm, requests.add(size)),
-             "MPI_Ibcast");
+    checkMpi(
+        MPI_Ibcast(piece, size, MPI_BYTE, root, comm, addTo(requests, size)),
+        "MPI_Ibcast");
     await(requests);
   });
 }
 
-MPI_Comm Channel::split(int colour, int key) {
+MPI_Comm MpiChannel::split(int colour, int key) {
   MPI_Comm part;
   checkMpi(MPI_Comm_split(comm, colour, key, &part), "MPI_Comm_split");
   return part;
