@@ -48,8 +48,8 @@ void CodedMean::transfer(const PeerMessages &messages) {
   }
 }
 
-std::vector<float> CodedMean::mean(std::vector<float> &values, int bits,
-                                   float *errors) {
+const std::vector<float> &CodedMean::mean(std::vector<float> &values, int bits,
+                                          float *errors) {
   auto count = std::int64_t(values.size());
   int self = group->rank();
   std::vector<std::uint8_t> codes(mixBytesOf(count, bits));
@@ -78,13 +78,16 @@ std::vector<float> CodedMean::mean(std::vector<float> &values, int bits,
   std::copy_n(codesOf(self), bytes, terms.data() + self * bytes);
   transfer(scatter);
 
-  std::vector<float> sum(size), result(count);
+  result.resize(count);
   if (errors)
-    std::copy_n(errors, size, sum.data());
+    sum.assign(errors, errors + size);
+  else
+    sum.assign(size, 0);
   for (int member = 0; member < group->size(); ++member) {
     decodeMix(terms.data() + member * bytes, size, bits, result.data());
+    const float weight = weights[member];
     for (std::int64_t i = 0; i < size; ++i)
-      sum[i] += weights[member] * result[i];
+      sum[i] += weight * result[i];
   }
   encodeMix(sum.data(), size, bits, codesOf(self));
   transfer(gather);

@@ -37,8 +37,10 @@ public:
   /// Returns the weighted mean of all members' values, with the same bits on
   /// each. The values become what was sent in their place. Unless `errors` is
   /// null, it has an element for each of `ownShare`, by which the mean was
-  /// rounded the last time; that is made up for, and replaced.
-  std::vector<float> mean(std::vector<float> &values, int bits, float *errors);
+  /// rounded the last time; that is made up for, and replaced. The result is
+  /// valid until the next call.
+  const std::vector<float> &mean(std::vector<float> &values, int bits,
+                                 float *errors);
 
   /// Does the messages a slice at a time, which shows the watchdog progress.
   void transfer(const PeerMessages &messages);
@@ -50,6 +52,9 @@ private:
 
   const std::unique_ptr<Communicator> group;
   std::vector<float> weights;
+  /// These are kept, because fresh pages cost as much as the arithmetic on
+  /// them.
+  std::vector<float> sum, result;
   Device &device;
   RankLog &log;
 };

@@ -106,10 +106,11 @@ void DilocoSync::exchangeAndUpdate(int fragment) {
   Range range = shards.rangeOf(fragment);
   float *shared = sharedOf(fragment), *base = state.base.data(),
         *momentum = state.momentum.data() + range.begin;
-  std::vector<float> sent(range.size());
+  std::vector<float> &sent = scratch;
+  sent.resize(range.size());
   for (std::size_t i = 0; i < sent.size(); ++i)
     sent[i] = shared[i] - base[i];
-  std::vector<float> mean =
+  const std::vector<float> &mean =
       replicas.mean(sent, outer.bits, state.errors.data() + errorsAt[fragment]);
   const auto lr = float(optimizer.lr), decay = float(optimizer.momentum);
   for (std::size_t i = 0; i < sent.size(); ++i) {
@@ -130,7 +131,8 @@ std::int64_t DilocoSync::finishExchange() {
 
 void DilocoSync::apply(int fragment, Range sent, const float *base) {
   Range range = shards.rangeOf(fragment), common = range.within(sent);
-  std::vector<float> own(range.size());
+  std::vector<float> &own = scratch;
+  own.resize(range.size());
   shards.read(fragment, own.data());
   const float *shared = state.shared.data();
   for (std::int64_t i = common.begin; i < common.end; ++i)
@@ -171,10 +173,9 @@ void DilocoSync::withChanged(
       RankLog::Doing doing(log, Activity::ranks);
       Range range = shards.rangeOf(changed);
       shards.read(changed, own.data() + range.begin);
-      std::vector<float> values(own.data() + range.begin,
-                                own.data() + range.end);
-      change(changed, values);
-      shards.write(changed, values.data());
+      scratch.assign(own.data() + range.begin, own.data() + range.end);
+      change(changed, scratch);
+      shards.write(changed, scratch.data());
     }
     work();
   };

@@ -69,6 +69,8 @@ private:
   FragmentShards shards;
   CodedMean replicas;
   OuterState state;
+  /// This has room for a fragment, first for its exchange and then for `apply`.
+  std::vector<float> scratch;
   /// The element of `state.errors` at which each fragment's begin.
   std::vector<std::int64_t> errorsAt;
   SiteState sites;

@@ -239,7 +239,7 @@ REFUSALS = [
     ("--target cuda", "tf32|fp16", "target: $"),
     ("cannot accumulate", CONTRASTIVE, "--micro-batch"),
     ("values of other replicas", CONTRASTIVE, GOSSIP),
-    ("shards the batch", GOSSIP, "2:model|2:domain"),
+    ("shards the batch", f"{GOSSIP}(?!:solo)", "2:model|2:domain"),
     ("inside a replica", GOSSIP, "--zero [123]", "--ranks [23]|d=2"),
     ("inside a replica", GOSSIP, "--zero [123]", *ALL_DEVICES),
     ("a replica has no samples", *OWN_STATISTICS, "{sizes}"),

@@ -170,7 +170,10 @@ def round_trip(model, flags, run_flags, toolchains):
     if "*:schedule=1" in options.group:
         Path("table.csv").write_text(f"step,lr.1\n1,{options.lr / 2}\n")
         run_flags += " --schedule-table table.csv"
+    # Replicas that all have the same samples divide them as they do otherwise.
+    own = placement.gossip and train(f"--steps {STEPS} --own-data {run_flags}")
     losses = train_and_resume(options.target, run_flags)
+    expect_near(own or losses, losses, tolerance / 10, "with --own-data")
     expect_near(losses, expected, tolerance / 10, f"{losses} for {expected}")
 
     first = {name: x[:batch] for name, x in inputs.items()}

@@ -148,7 +148,8 @@ public:
     if (certificate.needsNorm)
       text += "; the norm counts each gradient once";
     if (const Gossip &gossip = certificate.gossip; gossip.outer)
-      text += "; " + std::to_string(certificate.replicas()) + " replicas mix " +
+      text += "; " + number(certificate.replicas(), "replica") +
+              (certificate.replicas() == 1 ? " mixes " : " mix ") +
               number(gossip.outer->fragments.size(), "fragment") +
               ", each applied once after it has arrived";
     else if (gossip.axes)

@@ -131,7 +131,7 @@ struct GossipScheme final : SyncScheme {
   LogicalResult verifyEffect(const PlanSettings &settings,
                              ModuleOp module) const override {
     if (settings.zeroStage() > 0 && GossipAttr::of(module) &&
-        !hasShardedReplicas(module))
+        gridOf(module).getNumRanks() > 1 && !hasShardedReplicas(module))
       return optionError(module.getContext())
              << "--zero shards inside a replica, and under this "
              << GossipAttr::of(module).getMethodName()

@@ -287,7 +287,8 @@ public:
           2 * inputBytesOf(step) / device.bandwidth;
     findMisses(step);
     priceActions(step, made.pipeRank);
-    if (auto gossip = dist::GossipAttr::of(step); gossip && gossip.getOuter())
+    if (auto gossip = dist::GossipAttr::of(step);
+        gossip && !gossip.mixesInStep())
       addOuterStep(made);
     if (program.hasStages && spmd::scheduleOf(step))
       return addStages(made, step);

@@ -11,7 +11,8 @@
 
 namespace partita::planner {
 
-/// A plan with more replicas or a longer delay must be so much faster.
+/// A plan with more replicas or a longer delay or period must be so much
+/// faster.
 constexpr double kMoreReplicasPay = 1.1, kLongerDelayPays = 1.02;
 /// Published runs lose little with a delay of up to so many steps (Douillard et
 /// al., 2025).
@@ -89,14 +90,21 @@ static Timing shortestPeriod(ArrayRef<cost::SimClass> classes, double inner,
   }
 }
 
-/// A longer delay hides more latency, and makes the pauses rarer.
-static Timing chooseTiming(mlir::ModuleOp scheduled, const FoundPlan &found,
-                           const SearchOptions &options) {
+/// Returns the simulated ranks, and the seconds of their step without any mix.
+static auto innerStepOf(mlir::ModuleOp scheduled, const FoundPlan &found,
+                        const SearchOptions &options) {
   std::vector<cost::SimClass> classes =
       cost::simulationOf(scheduled, *found.machine, options.jitter);
   cost::Simulation simulation = cost::simulate(classes);
   double inner = simulation.stepSeconds - simulation.outerPauseSeconds -
                  simulation.outerWaitSeconds;
+  return std::pair(std::move(classes), inner);
+}
+
+/// A longer delay hides more latency, and makes the pauses rarer.
+static Timing chooseTiming(mlir::ModuleOp scheduled, const FoundPlan &found,
+                           const SearchOptions &options) {
+  auto [classes, inner] = innerStepOf(scheduled, found, options);
   int64_t every = options.ifDiloco.mixEvery;
   if (std::optional<int64_t> delay = options.ifDiloco.outer.delay)
     return shortestPeriod(classes, inner, *delay,
@@ -145,16 +153,20 @@ void shortenPeriod(Candidate &plan, const FoundPlan &found,
                    const SearchOptions &options, Trials &trials) {
   if (!plan.setup.isDiloco())
     return;
-  SearchOptions timed = options;
-  timed.ifDiloco.outer.delay =
-      plan.setup.outer.delay.value_or(dist::OuterChoice::kDelay);
-  int64_t hidden =
-      chooseTiming(*trials.loweredOf(plan).module, found, timed).every;
-  plan.setup.mixEvery = std::clamp(hidden,
-                                   options.expectedSteps > 0
-                                       ? periodForSteps(options.expectedSteps)
-                                       : kShortPeriod,
-                                   dist::OuterChoice::kEvery);
+  auto [classes, inner] =
+      innerStepOf(*trials.loweredOf(plan).module, found, options);
+  int64_t delay = plan.setup.outer.delay.value_or(dist::OuterChoice::kDelay),
+          &every = plan.setup.mixEvery;
+  every = dist::OuterChoice::kEvery;
+  int64_t shortest = std::max(delay, options.expectedSteps > 0
+                                         ? periodForSteps(options.expectedSteps)
+                                         : kShortPeriod);
+  double limit =
+      kLongerDelayPays * shortestPeriod(classes, inner, delay, every).seconds;
+  for (; every > shortest; --every)
+    if (Timing next = shortestPeriod(classes, inner, delay, every - 1);
+        next.seconds > limit || (delay > 0 && !next.isHidden))
+      break;
 }
 
 /// Returns the best replicas that fit in memory, and describes them in `gain`.

@@ -36,7 +36,7 @@ int64_t periodForSteps(int64_t steps);
 /// the period is left to `shortenPeriod`.
 void completeDiloco(SearchOptions &options, bool isSearched);
 
-/// Gives a plan of --sync diloco more rounds, as far as the links hide them.
+/// Gives a plan of --sync diloco more rounds, as far as they cost little time.
 void shortenPeriod(Candidate &plan, const FoundPlan &found,
                    const SearchOptions &options, Trials &trials);
 

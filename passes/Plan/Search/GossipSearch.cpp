@@ -82,8 +82,6 @@ Candidate withModelOver(size_t axis, Candidate plan) {
 void mixLike(const dist::PlanSettings &wanted, dist::PlanSettings &plan) {
   plan.mixAs(wanted);
   plan.gossip = wanted.gossip.value_or(dist::GossipChoice());
-  if (plan.isDiloco() && plan.mixEvery == 0)
-    plan.mixEvery = dist::OuterChoice::kEvery;
 }
 
 } // namespace

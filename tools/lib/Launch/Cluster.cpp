@@ -97,20 +97,21 @@ Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures,
     auto each = llvm::seq(some.size());
     return {{}, {}, "", {each.begin(), each.end()}};
   }
+  // Whoever has chosen a network for Open MPI may have closed that of the
+  // hosts' names on purpose.
+  bool hasOwnNetwork = launcher.configuresMpi ||
+                       std::getenv("OMPI_MCA_btl_tcp_if_include") ||
+                       std::getenv("OMPI_MCA_btl_tcp_if_exclude");
   try {
     Network found = probeNetwork(some, measures);
-    if (needed == Reach::direct && !found.separation.empty())
+    if ((needed == Reach::direct || hasOwnNetwork) && !found.separation.empty())
       throw Error(found.separation +
                   ". Only --sync diloco trains through ssh alone");
     return found;
   } catch (const HostLost &) {
     throw;
   } catch (const Error &error) {
-    // Whoever has chosen a network for Open MPI may have closed that of the
-    // hosts' names on purpose.
-    if (!launcher.configuresMpi &&
-        !std::getenv("OMPI_MCA_btl_tcp_if_include") &&
-        !std::getenv("OMPI_MCA_btl_tcp_if_exclude"))
+    if (!hasOwnNetwork)
       throw;
     for (Member *member : some)
       member->interfaces.clear();

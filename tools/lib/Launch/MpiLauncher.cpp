@@ -60,21 +60,6 @@ const HostSlots &hostOfRankZero(const HostList &placement) {
   return placement.front();
 }
 
-Reach reachOf(const Training &training) {
-  const PipelineOptions &options = training.pipeline;
-  plan::Plan asked = options.merged();
-  if (!training.relays || (!asked.isDiloco() && !options.allowsDiloco))
-    return Reach::direct;
-  int64_t size = std::max<int64_t>(asked.zeroGroup, 1) *
-                 std::max<int64_t>(asked.pipeline.numPipeRanks(), 1);
-  bool holdReplicas = asked.isDiloco() && options.grid.empty() &&
-                      options.planFile.empty() &&
-                      llvm::all_of(training.hosts, [&](const HostSlots &host) {
-                        return host.slots % size == 0;
-                      });
-  return holdReplicas ? Reach::ssh : Reach::sites;
-}
-
 class MpiLauncher : public Launcher {
 public:
   MpiLauncher(const Training &training, const RunDirectory &run);
@@ -332,6 +317,9 @@ Ending MpiLauncher::runJob(const HostList &placement,
                            const plan::Plan &compiled, Flags flags) {
   auto endJob = llvm::make_scope_exit([&] { job.reset(); });
   flags = withAbsolutePaths(flags);
+  // The directory of the checkpoints is a path of this machine.
+  if (compiled.isDiloco() && !flags.find("--site-dir"))
+    flags.set({"--site-dir", kRemoteSites});
   newcomer = std::exchange(returnedHost, "");
   signalled = {};
   fs::remove(directory.mirrorMark());

@@ -250,7 +250,8 @@ bool priceRelay(llvm::ArrayRef<Member *> hosts, llvm::ArrayRef<size_t> groups,
       llvm::max_element(uplinks,
                         [](auto a, auto b) { return a.beta < b.beta; }) -
       uplinks.begin();
-  if (llvm::none_of(hosts, isLauncher) &&
+  constexpr double kGigabit = 8 / 1e9;
+  if (llvm::none_of(hosts, isLauncher) && uplinks[slowest].beta > kGigabit &&
       kClearly * timeUplinks(all[slowest]).front().beta < uplinks[slowest].beta)
     network.advice =
         llvm::formatv("all traffic between the sites crosses the link of this "

@@ -88,8 +88,7 @@ void CacheKey::add(const Placement &placement) {
   addText(llvm::formatv("{0} {1}", options.ranks, placement.dropped.size()));
   for (const auto &[key, value] : plan::describeSettings(options))
     addText(value);
-  if (options.merged().isDiloco() && options.merged().mixEvery == 0 &&
-      options.expectedSteps > 0)
+  if (options.expectedSteps > 0)
     addText(llvm::Twine(planner::periodForSteps(options.expectedSteps)));
   // Other uses of the seed show in the imported model.
   if (!options.lora.empty())

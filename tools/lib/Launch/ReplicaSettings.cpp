@@ -9,8 +9,39 @@
 #include "runtime/checkpoint/Rescue.h"
 #include "runtime/checkpoint/Store.h"
 #include "runtime/io/File.h"
+#include "runtime/text/Quantity.h"
 
 namespace partita::launch {
+
+Reach reachOf(const Training &training) {
+  const PipelineOptions &options = training.pipeline;
+  plan::Plan asked = options.merged();
+  if (!training.relays || (!asked.isDiloco() && !options.allowsDiloco))
+    return Reach::direct;
+  int64_t size = std::max<int64_t>(asked.zeroGroup, 1) *
+                 std::max<int64_t>(asked.pipeline.numPipeRanks(), 1);
+  bool holdReplicas = asked.isDiloco() && options.grid.empty() &&
+                      options.planFile.empty() &&
+                      llvm::all_of(training.hosts, [&](const HostSlots &host) {
+                        return host.slots % size == 0;
+                      });
+  return holdReplicas ? Reach::ssh : Reach::sites;
+}
+
+void expectSteps(const Flags &programFlags, PipelineOptions &options) {
+  std::string hint;
+  if (plan::Plan asked = options.merged();
+      asked.isDiloco() && asked.mixEvery == 0 && options.expectedSteps == 0)
+    options.expectedSteps =
+        parseWholeNumber(programFlags.find("--steps").value_or(""), hint)
+            .value_or(0);
+}
+
+void demandDiloco(PipelineOptions &options) {
+  options.gossip = dist::GossipChoice::diloco();
+  options.outer.bits =
+      options.outer.bits.value_or(dist::OuterChoice::kAllowedBits);
+}
 
 static std::optional<CheckpointIndex>
 findNewestCheckpoint(const std::string &path) {

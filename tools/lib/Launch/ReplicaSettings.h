@@ -13,10 +13,17 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_REPLICASETTINGS_H
 #define PARTITA_TOOLS_LIB_LAUNCH_REPLICASETTINGS_H
 
-#include "passes/Phases/Pipelines.h"
 #include "runtime/checkpoint/Index.h"
+#include "tools/lib/Launch/Cluster.h"
 
 namespace partita::launch {
+
+/// Returns what the options need between the hosts, before there is a plan.
+Reach reachOf(const Training &training);
+/// Tells the compiler of --steps, if the period depends on them.
+void expectSteps(const Flags &programFlags, PipelineOptions &options);
+/// Turns --allow diloco into --sync diloco.
+void demandDiloco(PipelineOptions &options);
 
 /// Returns 0 if the directory has no checkpoint.
 int64_t stepOfNewestCheckpoint(const std::string &folder);

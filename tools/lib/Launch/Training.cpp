@@ -225,11 +225,8 @@ plan::Plan Supervisor::installedPlan() const {
 
 Placement Supervisor::planAndCompile() {
   Placement placement = machine->place(launcher->hosts());
-  if (needsDiloco) {
-    placement.options.gossip = dist::GossipChoice::diloco();
-    placement.options.outer.bits =
-        placement.options.outer.bits.value_or(dist::OuterChoice::kAllowedBits);
-  }
+  if (needsDiloco)
+    demandDiloco(placement.options);
   bool isFirst = installed.str() == CacheKey().str();
   std::optional<CheckpointIndex> latest;
   if (!isFirst || !training.beginsAnew)
@@ -302,9 +299,6 @@ Ending Supervisor::launch(const Placement &placement,
              std::to_string(std::ldexp(std::max(compileSeconds, kLeastSeconds),
                                        rebalancings))});
   }
-  // The directory of the checkpoints is a path of this machine.
-  if (compiled.isDiloco() && !hosts.empty() && !all.find("--site-dir"))
-    all.set({"--site-dir", kRemoteSites});
   fs::remove(pathOf("--status"));
   return launcher->run(hosts, compiled, all);
 }
@@ -467,10 +461,7 @@ std::string Training::complete(const std::string &modelName) {
     return "--own-data needs replicas; give --sync diloco";
   if (!preparation.empty() && hosts.empty())
     return "--prepare runs on the hosts of --hosts, which is not given";
-  if (std::string hint; pipeline.expectedSteps == 0)
-    pipeline.expectedSteps =
-        parseWholeNumber(programFlags.find("--steps").value_or(""), hint)
-            .value_or(0);
+  expectSteps(programFlags, pipeline);
   orElse(runDirectory, modelName + ".run");
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };
   orElse(trainedModel, inRun(run_files::kOnnx));
