@@ -14,10 +14,9 @@
 #include "base/Replicas.h"
 #include "base/ServerGroups.h"
 #include "comm/group/SilentCommunicator.h"
-#include "comm/relay/Sites.h"
+#include "comm/relay/SiteSums.h"
 #include "device/stream/HostArena.h"
 #include "train/RankParts.h"
-#include "train/Vote.h"
 
 #include <algorithm>
 
@@ -129,20 +128,20 @@ Communicator &Rank::withServers(std::initializer_list<const char *> axes,
 }
 
 Communicator &Rank::make(const std::vector<int> &members) {
-  if (auto *sites = dynamic_cast<Sites *>(&parts.world);
-      sites && !sites->areHere(members))
-    throw AgreedError(
-        "this model evaluates or predicts with the samples of several sites "
-        "together, which needs more than ssh between them; give --relay off on "
-        "hosts that reach each other");
   std::optional<RankLog::Doing> doing;
   if (parts.observer) {
     parts.observer->connectsTo(members);
     doing.emplace(*parts.observer, Activity::connecting);
   }
-  std::unique_ptr<Communicator> &made =
-      parts.communicators.emplace_back(parts.backend.makeCommunicator(
-          parts.world, members, parts.device, parts.failure));
+  // All ranks make their groups in the same way.
+  auto *sites = dynamic_cast<Sites *>(&parts.world);
+  std::int64_t crosses = sites && !sites->areHere(members);
+  if (sites)
+    sites->maximum(&crosses, 1);
+  std::unique_ptr<Communicator> &made = parts.communicators.emplace_back(
+      crosses ? std::make_unique<SiteSums>(parts.world.communicator(members))
+              : parts.backend.makeCommunicator(parts.world, members,
+                                               parts.device, parts.failure));
   made->setTraffic(&parts.traffic);
   made->observeBy(parts.observer, members);
   if (parts.checks)

@@ -12,6 +12,7 @@
 #include "base/Replicas.h"
 #include "io/ArrayView.h"
 #include "train/DilocoSync.h"
+#include "train/GossipSync.h"
 #include "train/HostMemory.h"
 #include "train/Variables.h"
 

@@ -139,7 +139,8 @@ GossipSearch::simulatedPlans(const dist::PlanSettings &given) {
   // An exact plan may shard anything over any axis, and the options may rule
   // out data parallelism over all axes.
   size_t axes = onAllDevices.chosen.grid->shape().sizes.size();
-  if (axes > 1 && !fastestOf(plans).scheduledSeconds)
+  bool mayBeOne = given.gossip && given.gossip->isSolo;
+  if ((axes > 1 || mayBeOne) && !fastestOf(plans).scheduledSeconds)
     for (size_t axis = 0; axis < axes; ++axis)
       simulate(plans.emplace_back(withModelOver(axis, onAllDevices.chosen)));
   return plans;

@@ -113,6 +113,11 @@ bool Endpoint::isCutOff() {
   return isSevered || secondsSince(lastConnected) > 1;
 }
 
+bool Endpoint::hasGivenUp() {
+  Lock lock(mutex);
+  return isAbandoned;
+}
+
 void Endpoint::sever() {
   Lock lock(mutex);
   isSevered = true;

@@ -57,6 +57,8 @@ public:
 
   /// True while the launcher does not hear all hosts, or cannot be heard here.
   bool isCutOff();
+  /// True once any wait has thrown.
+  bool hasGivenUp();
   /// Ends all waits for other sites, here and there.
   void sever();
 

@@ -144,7 +144,7 @@ bool Sites::areHere(const std::vector<int> &ranks) const {
 }
 
 void Sites::together(const std::function<void()> &work) {
-  std::int64_t isLost = 0;
+  std::int64_t isLost = endpoint.hasGivenUp();
   try {
     work();
   } catch (const SitesLost &) {

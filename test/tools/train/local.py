@@ -299,12 +299,13 @@ def tensorboard():
     expect_metrics()
 
 
-def cuda():
+def install_emulation():
     """An installation whose CUDA runtime is the emulation in $EMULATION."""
     link = Path(os.environ["EMULATION"])
     os.makedirs("prefix/bin")
     os.mkdir("prefix/lib")
     shutil.copy(shutil.which("partita"), "prefix/bin")
+    os.symlink(link.parents[1] / "libexec", "prefix/libexec")
     # Its libraries have absolute paths.
     Path("prefix/lib/PartitaRuntimeCuda.link").write_text(
         link.read_text().replace("library /", "link /")
@@ -320,6 +321,10 @@ def cuda():
         done
         exec "$CXX" -xc++ "$@" """,
     )
+
+
+def cuda():
+    install_emulation()
     # One rank is planned for the memory that its GPU reports, here 2 MiB.
     stand_ins.install(["NVIDIA A10G", "8.6", 2, 2])
     flags = ["--batch", 5000, "--steps", 2]
@@ -353,4 +358,5 @@ def cuda():
     )
 
 
-runs.main(globals(), sys.argv[1:])
+if __name__ == "__main__":
+    runs.main(globals(), sys.argv[1:])

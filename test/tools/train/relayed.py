@@ -8,12 +8,15 @@ Each site of DiLoCo is a job, and the launcher joins them.
 import json
 import os
 import signal
+import socket
 import sys
 from pathlib import Path
 
 import numpy as np
+import onnx
 import runs
 from hosts import REMOTE, Hosts
+from local import install_emulation
 from networks import ip
 from rented import Rented
 from runs import DATA, FOREVER, RUN, checkpoint, metric, train
@@ -287,6 +290,47 @@ def direct_on_request():
         assert "joined through" not in job.ends(0, "3 ranks as processes")
     train(*DILOCO, "--steps", 20, "--ranks", 3, run="three")
     assert sites_of(RUN) == sites_of("three")
+
+
+def sums_cross_sites(*target):
+    """The model centres its outputs on the batch. Two names of this host are the sites."""
+    model = onnx.load("net.onnx")
+    model.graph.node[-1].output[0] = "z"
+    model.graph.node.append(
+        onnx.helper.make_node("ReduceMean", ["z"], ["mean"], axes=[0])
+    )
+    model.graph.node.append(onnx.helper.make_node("Sub", ["z", "mean"], ["y"]))
+    onnx.save(model, "net.onnx")
+    flags = [
+        *DILOCO,
+        "--zero-group",
+        2,
+        "--mix-bits",
+        32,
+        "--steps",
+        9,
+        "--validation-split",
+        0.01,
+        "--restart",
+    ]
+    train(
+        *flags,
+        *target,
+        "--hosts",
+        f"localhost:2,{socket.gethostname()}:2",
+        saying="joined through",
+    )
+    train(*flags, *target, "--ranks", 4, "--channel", "threads", run="together")
+    for key in "loss", "eval_loss":
+        np.testing.assert_allclose(
+            metric(key)[-1], metric(key, "together")[-1], 1e-4
+        )
+    runs.write_model()
+
+
+def sites_have_gpus():
+    install_emulation()
+    sums_cross_sites("--target", "cuda")
 
 
 if __name__ == "__main__":

@@ -33,9 +33,11 @@ def words_for(own: argparse.Namespace, run: Path) -> list[str]:
         own.num_labels = own.num_labels or len(own.classes)
     # The path is relative, because sites have other users and homes.
     folder = Path(run.resolve().name, "inputs")
-    flags = vars(own) | {"passed": [], "show": 0, "folder": folder}
+    flags = dict(vars(own), passed=[], show=0, folder=folder)
     for key in _FILES:
-        flags[key] = [(str(x), os.path.relpath(x)) for x in flags[key] or ()]
+        flags[key] = [
+            (str(x), os.path.relpath(x)) for x in vars(own)[key] or ()
+        ]
     script = (
         f"python={shlex.quote(sys.executable)}; "
         '[ -x "$python" ] || python=python3; '
