@@ -33,7 +33,7 @@ def words_for(own: argparse.Namespace, run: Path) -> list[str]:
         own.num_labels = own.num_labels or len(own.classes)
     # The path is relative, because sites have other users and homes.
     folder = Path(run.resolve().name, "inputs")
-    flags = dict(vars(own), passed=[], show=0, folder=folder)
+    flags: dict[str, object] = dict(vars(own), passed=[], show=0, folder=folder)
     for key in _FILES:
         flags[key] = [
             (str(x), os.path.relpath(x)) for x in vars(own)[key] or ()
