@@ -11,9 +11,9 @@
 
 #include "codegen/Certificate/PhaseText.h"
 #include "codegen/Certificate/LaunchFacts.h"
-#include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/MixingMethod.h"
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/NN/Kernels/Terms.h"
 #include "dialects/Partita/Losses.h"

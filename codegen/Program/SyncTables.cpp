@@ -9,7 +9,6 @@
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
-#include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
@@ -138,22 +137,11 @@ void addSyncSettings(ModuleOp module,
   auto gossip = dist::GossipAttr::of(module);
   if (!gossip)
     return;
-  dist::OuterStepAttr outer = gossip.getOuter();
-  settings["--sync"] =
-      (outer ? "diloco"
-             : "gossip (" + stringifyEnum(gossip.getTopology()).str() + ")") +
+  settings.merge(dist::MixingMethod::of(gossip).flagsOf(gossip));
+  settings["--sync"] +=
       " between " + std::to_string(gossip.getNumReplicas()) + " replicas";
   if (gossip.getEvery() != 1)
     settings["--mix-every"] = std::to_string(gossip.getEvery());
-  if (!outer)
-    return;
-  settings["--outer-lr"] = formatShortest(outer.getLr().getValueAsDouble());
-  settings["--outer-momentum"] =
-      outer.getMomentum()
-          ? formatShortest(outer.getMomentum().getValueAsDouble())
-          : "auto";
-  settings["--mix-delay"] = std::to_string(outer.getDelay());
-  settings["--mix-bits"] = std::to_string(outer.getBits());
 }
 
 } // namespace partita::codegen

@@ -35,12 +35,11 @@ struct LocalizeReplicasPass
   void runOnOperation() override {
     ModuleOp module = getOperation();
     gossip = dist::GossipAttr::of(module);
-    if (!gossip || dist::areReplicasLocal(module))
+    if (!gossip || method().isLocalized(module))
       return markAllAnalysesPreserved();
     if (failed(nn::verifyFunctions(module)))
       return signalPassFailure();
-    if (gossip.getOuter())
-      countSamples(module);
+    countSamples(module);
     for (auto function : module.getOps<func::FuncOp>())
       if ((spmd::phaseOf(function) == spmd::Phase::step ||
            spmd::phaseOf(function) == spmd::Phase::accumulate) &&
@@ -53,7 +52,11 @@ struct LocalizeReplicasPass
   }
 
 private:
-  /// Records the samples of each replica, which weigh its differences.
+  const dist::MixingMethod &method() const {
+    return dist::MixingMethod::of(gossip);
+  }
+
+  /// Tells the method the samples of each replica, by which it may weigh them.
   void countSamples(ModuleOp module) {
     auto batch = double(nn::globalBatchOf(module).value_or(1));
     SmallVector<int64_t> samples(gossip.getNumReplicas());
@@ -62,12 +65,7 @@ private:
         for (int64_t rank : spmd::classOf(function).getRanks())
           samples[dist::replicaOf(gossip, dist::gridOf(module), rank)] =
               std::llround(shareOf(function) * batch);
-    dist::OuterStepAttr outer = gossip.getOuter();
-    gossip = gossip.withOuter(
-        gossip.getEvery(),
-        dist::OuterStepAttr::get(
-            &getContext(), outer.getLr(), outer.getMomentum(), outer.getDelay(),
-            outer.getBits(), DenseI64ArrayAttr::get(&getContext(), samples)));
+    gossip = method().withSamples(gossip, samples);
     module->setAttr(dist::GossipAttr::kKey, gossip);
   }
 
@@ -75,7 +73,7 @@ private:
     auto type = RankedTensorType::get({}, Float32Type::get(&getContext()));
     llvm::StringSet<> declared;
     for (int64_t replica : llvm::seq(gossip.getNumReplicas()))
-      if (auto [name, value] = dist::gradientFactorOf(gossip, replica);
+      if (auto [name, value] = method().gradientFactor(gossip, replica);
           declared.insert(name).second)
         OpBuilder(module.getBodyRegion())
             .create<nn::VariableOp>(module.getLoc(), name, nn::Role::constant,
@@ -84,7 +82,7 @@ private:
   }
 
   InFlightDiagnostic refuse(Location loc) const {
-    return dist::emitRefusal(loc) << gossip.getFlag() << ": ";
+    return dist::emitRefusal(loc) << method().flag() << ": ";
   }
 
   bool crossesReplicas(ArrayAttr axes) const {

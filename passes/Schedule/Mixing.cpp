@@ -7,6 +7,7 @@
 
 #include "passes/Schedule/Mixing.h"
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/Interfaces/MixingMethod.h"
 
 using namespace mlir;
 using namespace partita;
@@ -16,15 +17,15 @@ Mixing::Mixing(ScheduleBuilder &out, const ClassMemory &memory)
       gossip(dist::GossipAttr::of(out.getFunction())) {}
 
 LogicalResult Mixing::verify(ModuleOp module) {
-  if (dist::GossipAttr::of(module) && !dist::areReplicasLocal(module))
+  if (auto gossip = dist::GossipAttr::of(module);
+      gossip && !dist::MixingMethod::of(gossip).isLocalized(module))
     return module.emitError(
         "has dist.gossip; run partita-localize-replicas first");
   return success();
 }
 
 bool Mixing::isUsedBy(Operation *op) {
-  auto gossip = dist::GossipAttr::of(op);
-  return gossip && gossip.mixesInStep();
+  return dist::mixesInStep(dist::GossipAttr::of(op));
 }
 
 SmallVector<StringAttr> Mixing::getReplicaAxes() const {
@@ -34,7 +35,7 @@ SmallVector<StringAttr> Mixing::getReplicaAxes() const {
 /// All ranks of a class have equally many samples in their replicas.
 static dist::GradientFactor factorOf(func::FuncOp step) {
   auto gossip = dist::GossipAttr::of(step);
-  return dist::gradientFactorOf(
+  return dist::MixingMethod::of(gossip).gradientFactor(
       gossip, dist::replicaOf(gossip, dist::gridOf(step),
                               spmd::classOf(step).getRanks().front()));
 }
@@ -49,8 +50,9 @@ Value Mixing::declareGradientFactor() {
     return {};
   // The tables of a program have each variable in every class.
   for (int64_t replica : llvm::seq(gossip.getNumReplicas()))
-    out.declareScalar(
-        memory.variable(dist::gradientFactorOf(gossip, replica).variable));
+    out.declareScalar(memory.variable(dist::MixingMethod::of(gossip)
+                                          .gradientFactor(gossip, replica)
+                                          .variable));
   return out.declareScalar(
       memory.variable(factorOf(out.getFunction()).variable));
 }

@@ -427,19 +427,6 @@ def Dist_GossipAttr : Dist_Attr<"Gossip", "gossip"> {
     /// That of the module that is or holds `op`; null without gossip.
     static GossipAttr of(::mlir::Operation *op);
     int64_t getNumReplicas() const;
-    GossipAttr withOuter(int64_t every, OuterStepAttr outer) const {
-      return get(getContext(), getTopology(), getAxes(), getNodes(), every,
-                 outer);
-    }
-    /// True if the mix is a part of `@step`.
-    bool mixesInStep() const { return !getOuter(); }
-    ::llvm::StringRef getMethodName() const {
-      return getOuter() ? "DiLoCo" : "gossip";
-    }
-    /// Returns the option that asks for it, for messages.
-    ::llvm::StringRef getFlag() const {
-      return getOuter() ? "--sync diloco" : "--sync gossip";
-    }
     bool hasAxis(::mlir::Attribute axis) const {
       return ::llvm::is_contained(getAxes(), axis);
     }

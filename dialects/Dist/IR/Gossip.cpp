@@ -119,19 +119,4 @@ int64_t replicaOf(GossipAttr gossip, GridAttr grid, int64_t rank) {
   return grid.getPlaceAlong(axes, rank);
 }
 
-GradientFactor gradientFactorOf(GossipAttr gossip, int64_t replica) {
-  if (!gossip.getOuter())
-    return {kReplicasVariable.str(), double(gossip.getNumReplicas())};
-  ArrayRef<int64_t> samples = gossip.getOuter().getSamples();
-  int64_t own = samples[replica];
-  return {(kReplicasVariable + "." + Twine(own)).str(),
-          double(sumOf(samples)) / double(std::max<int64_t>(own, 1))};
-}
-
-bool areReplicasLocal(ModuleOp module) {
-  OuterStepAttr outer = GossipAttr::of(module).getOuter();
-  return outer ? bool(outer.getSamples())
-               : bool(module.lookupSymbol(kReplicasVariable));
-}
-
 } // namespace partita::dist

@@ -22,21 +22,6 @@
 
 namespace partita::dist {
 
-/// This begins the name of each variable of a GradientFactor.
-constexpr llvm::StringLiteral kReplicasVariable = "gossip.replicas";
-
-/// What updates multiply a replica's part of the global gradient by, and the
-/// constant variable that holds it. It undoes the replica's weight in the mix:
-/// all have the same under gossip, and their share of the samples under DiLoCo.
-struct GradientFactor {
-  std::string variable;
-  double value = 1;
-};
-GradientFactor gradientFactorOf(GossipAttr gossip, int64_t replica);
-
-/// True if partita-localize-replicas has run on a module that has replicas.
-bool areReplicasLocal(mlir::ModuleOp module);
-
 /// For each replica the first replica of its group.
 using MixingRound = std::vector<int64_t>;
 

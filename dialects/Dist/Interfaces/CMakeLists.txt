@@ -1,11 +1,13 @@
 partita_add_library(PartitaLayouts
+  DilocoMixing.cpp
   Downcasts.cpp
-  GossipScheme.cpp
+  GossipMixing.cpp
   Layouts.cpp
   Messages.cpp
   PipelineChoice.cpp
   PlanSettings.cpp
   Replicas.cpp
+  ReplicaScheme.cpp
   RowShards.cpp
   ServerScheme.cpp
   ShardingRules.cpp

@@ -17,13 +17,6 @@ using namespace mlir;
 
 namespace partita::dist {
 
-std::string GossipChoice::str() const {
-  if (isSolo)
-    return "diloco:solo";
-  return topology && !isDiloco ? "gossip:" + stringifyEnum(*topology).str()
-                               : method().str();
-}
-
 StringRef OuterChoice::firstFlag() const {
   return lr         ? "--outer-lr"
          : momentum ? "--outer-momentum"
@@ -86,7 +79,7 @@ void PlanSettings::overrideWith(const PlanSettings &other) {
     zero = other.zero;
   if (other.gossip)
     gossip = other.gossip;
-  if (other.gossip && !other.isDiloco())
+  if (other.gossip && other.mixing().mixesInStep)
     outer = {};
   outer.overrideWith(other.outer);
 }

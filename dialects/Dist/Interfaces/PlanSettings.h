@@ -16,6 +16,7 @@
 #define PARTITA_DIALECTS_DIST_INTERFACES_PLANSETTINGS_H
 
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/Interfaces/MixingMethod.h"
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "llvm/Support/Error.h"
@@ -32,18 +33,16 @@ constexpr int64_t kMaxRanks = int64_t(1) << 20;
 struct GossipChoice {
   /// Without a topology, the one that suits the machine is taken.
   std::optional<Topology> topology;
-  bool isDiloco = false;
+  const MixingMethod *method = &MixingMethod::gossip();
   /// With this, even a single replica has an outer step, and so keeps its
   /// state.
   bool isSolo = false;
 
   static GossipChoice diloco(bool isSolo = false) {
-    return {std::nullopt, /*isDiloco=*/true, isSolo};
+    return {std::nullopt, &MixingMethod::diloco(), isSolo};
   }
-  /// Returns "diloco" or "gossip".
-  llvm::StringRef method() const { return isDiloco ? "diloco" : "gossip"; }
-  /// Returns the same with the topology, as --sync takes it.
-  std::string str() const;
+  /// Returns the choice as --sync takes it.
+  std::string str() const { return method->printForFlag(*this); }
 };
 
 /// The options of DiLoCo; see OuterStepAttr.
@@ -123,14 +122,25 @@ struct PlanSettings {
   int64_t extraRanks() const { return servers; }
   /// True if a step differs from that of one rank by more than rounding.
   bool changesAlgorithm() const { return gossip.has_value(); }
-  bool isDiloco() const { return gossip && gossip->isDiloco; }
+  /// Without replicas, these are the default traits.
+  MixingTraits mixing() const {
+    return gossip ? static_cast<const MixingTraits &>(*gossip->method)
+                  : MixingTraits();
+  }
+  /// Only the code that chooses DiLoCo's own options should need this.
+  bool isDiloco() const {
+    return gossip && gossip->method == &MixingMethod::diloco();
+  }
+  int64_t period() const {
+    return mixEvery > 0 ? mixEvery : mixing().defaultPeriod;
+  }
   /// Returns how often the streams send a parameter or its gradient in a step.
   double sendsPerStep() const {
-    return isDiloco() ? 0 : 1 / double(std::max<int64_t>(mixEvery, 1));
+    return mixing().mixesInStep ? 1 / double(period()) : 0;
   }
   /// True if replicas average weights and moments in place, which needs them in
   /// fp32.
-  bool averagesState() const { return gossip && !gossip->isDiloco; }
+  bool averagesState() const { return gossip && mixing().mixesInStep; }
   /// Takes the settings that change the algorithm from `other`.
   void mixAs(const PlanSettings &other) {
     gossip = other.gossip;

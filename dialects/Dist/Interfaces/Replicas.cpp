@@ -100,15 +100,15 @@ static void assignPhases(ModuleOp module, int64_t phases) {
   }
 }
 
-LogicalResult formReplicas(ModuleOp module, const GossipChoice &choice,
-                           int64_t mixEvery, OuterStepAttr outerStep) {
+LogicalResult formReplicas(ModuleOp module, const PlanSettings &settings) {
+  const GossipChoice &choice = *settings.gossip;
+  const MixingMethod &method = *choice.method;
   GridAttr grid = gridOf(module);
   auto step = module.lookupSymbol<func::FuncOp>("step");
   auto group = module->getAttrOfType<IntegerAttr>(kZeroGroupAttr);
   Builder builder(module);
   auto refuse = [&]() -> InFlightDiagnostic {
-    return emitRefusal(builder.getUnknownLoc())
-           << "--sync " << choice.method() << ": ";
+    return emitRefusal(builder.getUnknownLoc()) << method.flag() << ": ";
   };
   ArrayRef<StringAttr> outer = grid.getAxes();
   if (group)
@@ -140,30 +140,24 @@ LogicalResult formReplicas(ModuleOp module, const GossipChoice &choice,
                             << ", along which the replicas lie; split layers "
                                "over other axes than the batch";
 
-  for (nn::VariableOp parameter : parametersOf(module))
-    if (Type type = parameter.getTensorType().getElementType();
-        outerStep && !type.isF32() && !type.isBF16())
+  for (nn::VariableOp parameter : parametersOf(module)) {
+    Type type = parameter.getTensorType().getElementType();
+    if (StringRef why = method.whyCannotMix(type); !why.empty())
       return refuse() << "'" << parameter.getSymName() << "' has the type "
-                      << type << ", and the outer step works in fp32; export "
-                      << "the model in fp32";
+                      << type << ", and " << why;
+  }
 
   auto replicas = [&] {
-    SmallVector<int64_t> nodes = replicasOfNodes(module, axes);
-    bool hasLevels = nodes.size() > 1 && *llvm::max_element(nodes) > 1;
-    return GossipAttr::get(
-        module.getContext(),
-        outerStep ? Topology::complete
-                  : choice.topology.value_or(hasLevels ? Topology::aer
-                                                       : Topology::exp),
-        builder.getArrayAttr(axes), builder.getDenseI64ArrayAttr(nodes),
-        mixEvery, outerStep);
+    return method.makeAttr(
+        settings, builder.getArrayAttr(axes),
+        builder.getDenseI64ArrayAttr(replicasOfNodes(module, axes)));
   };
-  if (outerStep && !module->hasAttr(kDevicesAttr))
+  if (method.spansSites && !module->hasAttr(kDevicesAttr))
     placeReplicasTogether(module, replicas());
   module->setAttr(GossipAttr::kKey, replicas());
   weakenSemantics(module, Semantics::changed);
-  if (mixEvery > 1 && !outerStep)
-    assignPhases(module, mixEvery);
+  if (method.mixesInStep && settings.period() > 1)
+    assignPhases(module, settings.period());
   return success();
 }
 

@@ -19,8 +19,7 @@ namespace partita::dist {
 /// complete. Replicas lie along the axes outside `dist.zero_group`, else along
 /// those of the batch. A single replica needs no attribute.
 mlir::LogicalResult formReplicas(mlir::ModuleOp module,
-                                 const GossipChoice &choice, int64_t mixEvery,
-                                 OuterStepAttr outerStep);
+                                 const PlanSettings &settings);
 
 /// Returns the fragments in which a module with an outer step is mixed.
 std::vector<Fragment> fragmentsOf(mlir::ModuleOp module);

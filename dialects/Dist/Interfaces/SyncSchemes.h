@@ -5,7 +5,7 @@
 //
 // A sync method (SyncMethods.h) says how one parameter is updated. A scheme
 // says how the ranks are organized for all parameters: with dedicated servers,
-// in ZeRO groups, or as replicas that gossip. Planning and partitioning know
+// in ZeRO groups, or as replicas that mix. Planning and partitioning know
 // the schemes only through this interface; see docs/internals/extending.md.
 //
 //===----------------------------------------------------------------------===//
@@ -77,11 +77,11 @@ protected:
 
 const SyncScheme &serverScheme();
 const SyncScheme &zeroScheme();
-const SyncScheme &gossipScheme();
+const SyncScheme &replicaScheme();
 
 /// A scheme may rely on what those before it have written.
 inline std::array<const SyncScheme *, 3> syncSchemes() {
-  return {&serverScheme(), &zeroScheme(), &gossipScheme()};
+  return {&serverScheme(), &zeroScheme(), &replicaScheme()};
 }
 
 /// Starts an error about an option, which has no place in the model.

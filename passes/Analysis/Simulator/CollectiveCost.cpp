@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Simulator/CollectiveCost.h"
+#include "dialects/Dist/Interfaces/MixingMethod.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Machine/HostMemory.h"
@@ -70,9 +71,8 @@ CollectiveCost::CollectiveCost(ModuleOp module, const Machine &machine,
 
 size_t CollectiveCost::period() const {
   auto gossip = dist::GossipAttr::of(module);
-  return gossip && gossip.mixesInStep()
-             ? rounds.size() * size_t(gossip.getEvery())
-             : 1;
+  return dist::mixesInStep(gossip) ? rounds.size() * size_t(gossip.getEvery())
+                                   : 1;
 }
 
 /// Where all ranks lie, servers included.

@@ -12,6 +12,7 @@
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
+#include "dialects/Dist/Interfaces/MixingMethod.h"
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
@@ -288,7 +289,7 @@ public:
     findMisses(step);
     priceActions(step, made.pipeRank);
     if (auto gossip = dist::GossipAttr::of(step);
-        gossip && !gossip.mixesInStep())
+        gossip && !dist::mixesInStep(gossip))
       addOuterStep(made);
     if (program.hasStages && spmd::scheduleOf(step))
       return addStages(made, step);

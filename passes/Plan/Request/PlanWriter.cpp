@@ -37,8 +37,7 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
   auto optional = [](StringRef key, bool isDecided, llvm::json::Value value) {
     return Setting{key, isDecided ? std::move(value) : "", isDecided};
   };
-  std::optional<dist::Topology> topology =
-      plan.gossip.value_or(GossipChoice()).topology;
+  GossipChoice replicas = plan.gossip.value_or(GossipChoice());
   const dist::OuterChoice &outer = plan.outer;
   dist::PipelineChoice pipeline =
       plan.pipeline.stages == 1 ? dist::PipelineChoice() : plan.pipeline;
@@ -53,11 +52,9 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
       optional("zero_group", plan.zeroGroup > 0, plan.zeroGroup),
       optional("state_shares", !plan.stateShares.empty(), plan.stateShares),
       optional("gossip", plan.gossip.has_value(),
-               plan.isDiloco() ? plan.gossip->str()
-               : topology      ? stringifyEnum(*topology).str()
-                               : "auto"),
+               replicas.method->printForPlan(replicas)),
       {"mix_every", std::max<int64_t>(plan.mixEvery, 1),
-       plan.mixEvery > (plan.isDiloco() ? 0 : 1)},
+       plan.mixEvery > 1 || plan.period() != plan.mixing().defaultPeriod},
       optional("mix_delay", outer.delay.has_value(), outer.delay),
       optional("mix_bits", outer.bits.has_value(), outer.bits),
       optional("outer_lr", outer.lr.has_value(), outer.lr),

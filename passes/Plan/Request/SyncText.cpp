@@ -106,7 +106,7 @@ Expected<SyncRule> partita::plan::parseSyncRule(StringRef text) {
   if (!choice)
     return choice.takeError();
   if (choice->gossip && pattern != "*")
-    return createStringError(choice->gossip->method() +
+    return createStringError(choice->gossip->method->name +
                              " is for the whole model, found the pattern " +
                              quoted(pattern) + "; write --sync " +
                              method.str());

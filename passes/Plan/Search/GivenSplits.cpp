@@ -108,7 +108,7 @@ Candidate Selection::describe(StepPlanner &planner, const plan::Plan &plan,
   llvm::erase(made.setup.recompute, recompute::kOff);
   for (LayerEstimate &layer : made.estimate.layers)
     if (plan.changesAlgorithm() && layer.gradientBytes > 0)
-      layer.sync = plan.gossip->method();
+      layer.sync = plan.gossip->method->name;
   return made;
 }
 

@@ -120,7 +120,7 @@ GossipSearch::simulatedPlans(const dist::PlanSettings &given) {
     Setup &setup = plan.setup;
     mixLike(given, setup);
     // The scheme keeps the stages of each replica at one site.
-    if (given.isDiloco() && setup.pipeline.hasStages())
+    if (given.mixing().spansSites && setup.pipeline.hasStages())
       setup.devices = given.devices;
     // State is sharded inside a replica only.
     if (setup.zeroGroup == 0) {
@@ -131,8 +131,8 @@ GossipSearch::simulatedPlans(const dist::PlanSettings &given) {
   };
   llvm::for_each(plans, simulate);
   // Shares that suit an exact plan on a link between sites follow that link.
-  if ((!plans.front().fits || given.isDiloco()) && problem.knowsMemory &&
-      !problem.constraints.pipeline.hasStages() &&
+  if ((!plans.front().fits || given.mixing().spansSites) &&
+      problem.knowsMemory && !problem.constraints.pipeline.hasStages() &&
       (given.gossip || options.allowsGossip))
     if (auto fitted = fitReplicas(found, problem, given, finalists))
       plans.push_back(std::move(*fitted));
@@ -150,7 +150,7 @@ GossipSearch::simulatedPlans(const dist::PlanSettings &given) {
 std::string GossipSearch::whyNot(const Candidate &candidate) {
   const std::string &error = trials.loweredOf(candidate).error;
   return !error.empty() ? error
-                        : "--sync " + candidate.setup.gossip->method().str() +
+                        : candidate.setup.gossip->method->flag() +
                               ": a replica does not fit in memory; try "
                               "--zero-group N, --micro-batch or --recompute";
 }
@@ -280,7 +280,7 @@ void GossipSearch::choose(Candidate best) {
                         ? exposed * layer.gradients / estimate.gradients
                         : 0;
     if (layer.gradientBytes > 0)
-      layer.sync = best.setup.gossip->method();
+      layer.sync = best.setup.gossip->method->name;
   }
   estimate.exposed = exposed;
   estimate.seconds = best.seconds();

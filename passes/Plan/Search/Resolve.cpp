@@ -32,7 +32,8 @@ bool leavesPlanOpen(const SearchOptions &options) {
   if (options.machine && flags.pipeline.rules.empty())
     flags.pipeline = {};
   // Sites are often unequal, and the search gives them their batch shares.
-  if (options.machine && options.isDiloco() && !options.pipeline.hasStages())
+  if (options.machine && options.mixing().spansSites &&
+      !options.pipeline.hasStages())
     flags.makeExact();
   return options.search == SearchMode::on || options.allowsGossip ||
          options.allowsDiloco ||

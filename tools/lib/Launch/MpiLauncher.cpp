@@ -226,14 +226,15 @@ int MpiLauncher::supervise(const HostList &placement,
 Ending::Plan MpiLauncher::divide(const HostList &placement,
                                  const plan::Plan &compiled) {
   sites = {placement};
-  if (compiled.isDiloco() && training.relays && placement.size() > 1)
+  if (compiled.mixing().spansSites && training.relays && placement.size() > 1)
     sites = divideIntoJobs(
         placement, connectionTo(placement.front())
                        .askLines("sh ./start --list-replicas; rm -f pids"));
   for (const HostList &site : sites) {
     if (cluster.areOneSite(site))
       continue;
-    if (!compiled.isDiloco() && !std::exchange(hasAskedForDiloco, true))
+    if (!compiled.mixing().spansSites &&
+        !std::exchange(hasAskedForDiloco, true))
       return Ending::spansSites;
     const std::string &cause = cluster.network().separation;
     throw Error("a replica of this plan spans the hosts " + printHosts(site) +
@@ -318,7 +319,7 @@ Ending MpiLauncher::runJob(const HostList &placement,
   auto endJob = llvm::make_scope_exit([&] { job.reset(); });
   flags = withAbsolutePaths(flags);
   // The directory of the checkpoints is a path of this machine.
-  if (compiled.isDiloco() && !flags.find("--site-dir"))
+  if (compiled.mixing().spansSites && !flags.find("--site-dir"))
     flags.set({"--site-dir", kRemoteSites});
   newcomer = std::exchange(returnedHost, "");
   signalled = {};

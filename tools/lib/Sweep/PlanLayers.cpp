@@ -33,7 +33,7 @@ std::string syncInProgram(const planner::Candidate &plan,
   if (!method)
     return sync;
   if (setup.gossip)
-    return setup.gossip->method().str();
+    return setup.gossip->method->name.str();
   if (isGiven)
     return sync;
   return stringifySyncMethod(

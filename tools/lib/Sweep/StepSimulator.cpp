@@ -96,7 +96,7 @@ std::vector<PlannedLayer> layersOf(ModuleOp planned) {
       std::string sync;
       if (auto attr = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
         if (!attr.getAxes().empty())
-          sync = gossip ? gossip->method().str()
+          sync = gossip ? gossip->method->name.str()
                         : plan::syncText(attr.getMethod(), attr.getAlgorithm());
       double bytes = double(variable.getTensorType().getNumElements()) * 4;
       llvm::StringSet<> seen;

@@ -89,10 +89,9 @@ private:
       break;
     case SimTraffic::gossip:
       suggest("a larger --mix-every");
-      if (auto settings = dist::PlanSettings::of(module); settings.isDiloco()) {
-        suggest("a larger --mix-delay",
-                cause.isLatency || settings.outer.delay == 0);
-        suggest("--mix-bits 4", !cause.isLatency && settings.outer.bits > 4);
+      if (auto outer = dist::PlanSettings::of(module).outer; outer.delay) {
+        suggest("a larger --mix-delay", cause.isLatency || outer.delay == 0);
+        suggest("--mix-bits 4", !cause.isLatency && outer.bits > 4);
       }
       suggest("a larger --batch");
       break;

@@ -1,4 +1,4 @@
-//===- GossipScheme.cpp - Replicas that mix their parameters --------------===//
+//===- ReplicaScheme.cpp - The sync scheme of replicas --------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -19,46 +19,16 @@ static bool hasShardedReplicas(ModuleOp module) {
   return replicas && replicas.getNumReplicas() < gridOf(module).getNumRanks();
 }
 
-static std::string flagOf(const PlanSettings &settings) {
-  return "--sync " + settings.gossip->method().str();
-}
-
-static int64_t periodOf(const PlanSettings &settings) {
-  return settings.mixEvery > 0 ? settings.mixEvery
-         : settings.isDiloco() ? OuterChoice::kEvery
-                               : 1;
-}
-
-static OuterStepAttr outerStepOf(const PlanSettings &settings,
-                                 MLIRContext *context) {
-  if (!settings.isDiloco())
-    return {};
-  const OuterChoice &outer = settings.outer;
-  Builder builder(context);
-  bool isAutomatic = outer.momentum == OuterChoice::kAutomatic;
-  // A period of one step is taken to ask for no delay either.
-  return OuterStepAttr::get(
-      context,
-      builder.getF64FloatAttr(
-          outer.lr.value_or(isAutomatic ? 1 : OuterChoice::kLr)),
-      isAutomatic ? FloatAttr()
-                  : builder.getF64FloatAttr(
-                        outer.momentum.value_or(OuterChoice::kMomentum)),
-      outer.delay.value_or(
-          std::min(OuterChoice::kDelay, periodOf(settings) - 1)),
-      outer.bits.value_or(OuterChoice::kBits), /*samples=*/{});
-}
-
 namespace {
 
-struct GossipScheme final : SyncScheme {
+struct ReplicaScheme final : SyncScheme {
   LogicalResult verify(const PlanSettings &settings,
                        MLIRContext *context) const override {
     if (!settings.gossip && settings.mixEvery != 0)
       return optionError(context)
              << "--mix-every needs --sync gossip or --sync diloco";
     if (StringRef flag = settings.outer.firstFlag();
-        !flag.empty() && !settings.isDiloco())
+        !flag.empty() && settings.mixing().mixesInStep)
       return optionError(context)
              << flag << " needs --sync diloco or --allow diloco";
     if (settings.mixEvery < 0 || settings.mixEvery > GossipAttr::kMostPhases)
@@ -67,12 +37,12 @@ struct GossipScheme final : SyncScheme {
              << GossipAttr::kMostPhases;
     if (settings.gossip && settings.extraRanks() > 0)
       return optionError(context)
-             << flagOf(settings)
+             << settings.gossip->method->flag()
              << " has no parameter servers; leave out --servers";
-    if (settings.outer.delay > periodOf(settings))
+    if (settings.outer.delay > settings.period())
       return optionError(context)
              << "--mix-delay: found " << *settings.outer.delay
-             << ", expected at most the " << periodOf(settings)
+             << ", expected at most the " << settings.period()
              << " steps of --mix-every, as a mix must end before the next";
     return success();
   }
@@ -80,7 +50,7 @@ struct GossipScheme final : SyncScheme {
   llvm::Error checkPipeline(const PlanSettings &settings) const override {
     if (!settings.gossip)
       return llvm::Error::success();
-    return needEqualWidths(settings, flagOf(settings));
+    return needEqualWidths(settings, settings.gossip->method->flag());
   }
 
   LogicalResult write(const PlanSettings &settings,
@@ -97,27 +67,22 @@ struct GossipScheme final : SyncScheme {
     for (auto variable : module.getOps<nn::VariableOp>())
       if (auto name = variable->getAttrOfType<StringAttr>(nn::kWrittenAttr))
         return optionError(module.getContext())
-               << flagOf(settings) << " cannot keep '" << name.getValue()
+               << settings.gossip->method->flag() << " cannot keep '"
+               << name.getValue()
                << "', which the step writes from one model and the whole "
                   "batch; choose an exact sync method";
-    return formReplicas(module, *settings.gossip, periodOf(settings),
-                        outerStepOf(settings, module.getContext()));
+    return formReplicas(module, settings);
   }
 
   void read(ModuleOp module, PlanSettings &settings) const override {
     auto replicas = GossipAttr::of(module);
     if (!replicas)
       return;
-    OuterStepAttr outer = replicas.getOuter();
-    settings.gossip = GossipChoice{replicas.getTopology(), bool(outer),
+    const MixingMethod &method = MixingMethod::of(replicas);
+    settings.gossip = GossipChoice{replicas.getTopology(), &method,
                                    replicas.getNumReplicas() == 1};
     settings.mixEvery = replicas.getEvery();
-    if (outer)
-      settings.outer = {outer.getLr().getValueAsDouble(),
-                        outer.getMomentum()
-                            ? outer.getMomentum().getValueAsDouble()
-                            : OuterChoice::kAutomatic,
-                        outer.getDelay(), outer.getBits()};
+    method.read(replicas, settings);
   }
 
   /// The ranks of a replica send its parameters once, a shard each.
@@ -134,10 +99,10 @@ struct GossipScheme final : SyncScheme {
         gridOf(module).getNumRanks() > 1 && !hasShardedReplicas(module))
       return optionError(module.getContext())
              << "--zero shards inside a replica, and under this "
-             << GossipAttr::of(module).getMethodName()
+             << MixingMethod::of(GossipAttr::of(module)).title
              << " each has one rank; give --zero-group N";
     if (settings.gossip && !settings.gossip->isSolo)
-      warnOfSingleRanks(module, flagOf(settings));
+      warnOfSingleRanks(module, settings.gossip->method->flag());
     return success();
   }
 
@@ -166,8 +131,8 @@ struct GossipScheme final : SyncScheme {
 
 } // namespace
 
-const SyncScheme &gossipScheme() {
-  static const GossipScheme scheme;
+const SyncScheme &replicaScheme() {
+  static const ReplicaScheme scheme;
   return scheme;
 }
 
