@@ -131,6 +131,9 @@ void MpiJob::startDaemon(StringRef request) {
       continue;
     // The last value of a parameter counts.
     Words own = mpi.hasPrrte ? networkOptions(*part.host) : Words();
+    // The daemon of Open MPI 5 forks unless it is told not to.
+    if (mpi.hasPrrte)
+      own.emplace_back("--leave-session-attached");
     daemons.emplace_back(host, ("exec " + quoteAll(toolOn(host, mpi.daemon)) +
                                 " " + before + after + " " + quoteAll(own))
                                    .str());
