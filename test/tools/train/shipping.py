@@ -69,6 +69,19 @@ def bare_host_trains():
         assert "of libraries to" not in said, said
 
 
+def bare_sites_train():
+    """Each bare host runs an mpirun of its own, and the relay."""
+    flags = "--sync diloco --mix-every 4".split()
+    with Hosts() as hosts:
+        strip(hosts, 1)
+        strip(hosts, 2)
+        runs.write_script(hosts.disk(2) / "getconf", "echo glibc 2.17")
+        with hosts.job(*SHORT, *flags, hosts=(1, 2)) as job:
+            assert "of libraries to" in job.ends(0, "joined through")
+    train(*SHORT, *flags, "--ranks", 2, run="threads")
+    runs.expect_same_training(RUN, "threads", 1e-5)
+
+
 def interrupted_copy_resumes():
     with Hosts() as hosts:
         strip(hosts, 2)
