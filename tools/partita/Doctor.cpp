@@ -34,6 +34,7 @@ struct Doctor {
 
   launch::HostList hosts;
   launch::RemoteOptions remote;
+  bool areSites = false;
   std::string folder, target;
   doctor::TrialOptions trials;
   doctor::Log log{frontend::describeVersion() + "\n"};
@@ -51,7 +52,8 @@ private:
 std::optional<launch::Survey> Doctor::survey(const launch::HostList &surveyed) {
   llvm::Expected<launch::Survey> found = launch::surveyHosts(
       surveyed, remote,
-      target.empty() ? std::nullopt : std::optional(target == "cuda"));
+      target.empty() ? std::nullopt : std::optional(target == "cuda"),
+      areSites);
   if (!found) {
     if (std::string fault = toString(found.takeError());
         !llvm::is_contained(log.failedChecks, "hosts"))
@@ -93,6 +95,10 @@ Words Doctor::clusterFlags(const launch::Survey &survey,
                  survey.hasGpus ? "--target=cuda" : "--target=cpu"};
   if (hosts.empty())
     return flags;
+  // With plain SGD, an average after every step equals exact training.
+  if (areSites)
+    llvm::append_values(flags, "--sync=diloco", "--mix-every=1",
+                        "--mix-delay=0", "--outer-lr=1", "--outer-momentum=0");
   Words names;
   for (const launch::HostSlots &host : hosts)
     names.push_back(host.slots ? launch::printHosts({host}) : host.name);
@@ -191,6 +197,9 @@ int runDoctor(const Words &words) {
       line,
       "check these hosts, with N ranks each (default: this host, and all GPUs)",
       doctor.hosts, doctor.remote);
+  line.toggle("--sites",
+              "check the hosts for DiLoCo, which needs only ssh to each",
+              doctor.areSites);
   line.heading("Trials");
   bool isFull = false;
   line.toggle("--full",
@@ -219,6 +228,8 @@ int runDoctor(const Words &words) {
   if (!line.operands.empty())
     return line.usageError("found '" + line.operands.front() +
                            "', expected no operand");
+  if (doctor.areSites && doctor.hosts.empty())
+    return line.usageError("--sites needs --hosts");
   if (!sources.empty() && architecture.empty())
     return line.usageError("--sources needs --build-for, such as sm_80");
   if (!architecture.empty()) {

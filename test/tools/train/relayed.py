@@ -126,6 +126,17 @@ def search_finds_the_sites():
         assert "--mix" not in said and "--outer" not in said, said
 
 
+def doctor_checks_sites():
+    with SshOnly() as hosts:
+        doctor = ["partita", "doctor", "--hosts=a:1,b:2"]
+        doctor += [f"--ssh=ssh -F {hosts.folder}/config"]
+        doctor += [f"--remote-dir={Path('remote').resolve()}"]
+        assert hosts.start(0, doctor).wait() == 1
+        assert hosts.start(0, [*doctor, "--sites"]).wait() == 0
+    report = Path("partita-doctor.txt").read_text()
+    assert "joined through" in report and "they differ from" in report, report
+
+
 def survivors_agree():
     """The lost site has completed an exchange for only one of the two others."""
     Path("filter.py").write_text(ONE_SIDED)
