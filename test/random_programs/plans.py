@@ -175,6 +175,14 @@ class Case:
         self.add(1, "--optimizer", dice.pick(*OPTIMIZERS))
         self.add(0.25, "--clip-norm", 0.2)
         self.add(0.2, "--ema", 0.6)
+        # By default, a scale of the raw input is taken for its normalisation.
+        self.options += [
+            f"--role {name}=weight"
+            for node in net.nodes
+            if node.proto.op_type == "Mul" and node.proto.input[0] in net.data
+            for name in node.proto.input[1:]
+            if name in net.parameters
+        ]
         self.trained, form = (
             net.parameters,
             dice.weighted(dict(all=7, frozen=2, adapters=1.2)),
