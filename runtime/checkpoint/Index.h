@@ -125,7 +125,7 @@ struct CheckpointIndex {
   /// Identifies the plan whose replicas are stored; empty without gossip.
   std::string gossipPlan = {};
   RunIdentity identity = {};
-  /// True if all tensors are at the sites; see Rescue.h.
+  /// A rescue has all its tensors at the sites; see Rescue.h.
   bool isRescue = false;
 
   /// Returns true if the checkpoint has kReplicasFile.

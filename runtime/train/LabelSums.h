@@ -33,7 +33,7 @@ public:
   double meanWeight(std::int64_t step, const Count &count);
 
 private:
-  /// The weight and the number of labels, for each step from `first` on.
+  /// A block has the weight and number of each step's labels, from `first` on.
   struct Block {
     std::int64_t first = 0;
     std::vector<double> values;

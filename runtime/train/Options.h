@@ -96,7 +96,7 @@ struct Options {
   /// "auto" or "off": whether ranks other than 0 use checkpoint files.
   std::string sharedFiles = "auto";
   std::string siteFolder;
-  /// True if replicas may have different samples; see OwnData.h.
+  /// If set, replicas may have different samples; see OwnData.h.
   bool ownData = false;
   std::string metrics;
   std::string tensorBoard;

@@ -26,7 +26,7 @@ void checkOutput(const char *option, const std::string &path, bool isDirectory);
 struct RunCheckpoints {
   /// Of --checkpoint, or null.
   std::unique_ptr<CheckpointStore> store;
-  /// What the run resumes. All ranks get its index. Of a rescue, the path and
+  /// The run resumes this. All ranks get its index. Of a rescue, the path and
   /// the reader are those of the last checkpoint, if there is one.
   std::optional<Checkpoint> resumed;
   std::unique_ptr<CheckpointReader> reader;

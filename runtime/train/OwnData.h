@@ -21,7 +21,7 @@ namespace partita {
 
 class OwnData {
 public:
-  /// The replicas that have one set of samples.
+  /// These replicas have one set of samples.
   struct Owner {
     std::string digest, host;
     std::int64_t samples = 0;

@@ -32,10 +32,10 @@ public:
     const char *name = "";
     /// Snapshots between checkpoints are at least so many seconds apart.
     double snapshotSeconds = 0.5;
-    /// True if each replica saves its own state. No snapshot is kept then, and
+    /// If set, each replica saves its own state. No snapshot is kept then, and
     /// only all replicas together know the model.
     bool savesAtSites = false;
-    /// True if the gradient norm that a step computes is that of the whole job.
+    /// If set, the gradient norm that a step computes is that of the whole job.
     bool hasGlobalNorm = true;
     /// Messages use these words for what only holds on the replica of rank 0,
     /// and for what holds inside each replica.

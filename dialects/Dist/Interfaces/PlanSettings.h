@@ -138,8 +138,8 @@ struct PlanSettings {
   double sendsPerStep() const {
     return mixing().mixesInStep ? 1 / double(period()) : 0;
   }
-  /// True if replicas average weights and moments in place, which needs them in
-  /// fp32.
+  /// Returns whether replicas average weights and moments in place, which needs
+  /// them in fp32.
   bool averagesState() const { return gossip && mixing().mixesInStep; }
   /// Takes the settings that change the algorithm from `other`.
   void mixAs(const PlanSettings &other) {

@@ -18,9 +18,9 @@
 
 namespace partita {
 
-/// What messages are about. Between two ranks, messages of one kind arrive in
-/// the order in which they were sent; a rank may wait for different kinds in
-/// any order.
+/// This says what a message is about. Between two ranks, messages of one kind
+/// arrive in the order in which they were sent; a rank may wait for different
+/// kinds in any order.
 enum class MessageKind { exchange = 17, toReduce, reduced, stream };
 
 /// Bytes that go to, or come from, one rank.
@@ -36,7 +36,8 @@ struct Message {
 constexpr std::int64_t kSegmentBetweenNodes = 48 << 10,
                        kSegmentInsideNode = 256 << 10;
 
-/// The messages that go to one rank, or come from it, in their order.
+/// A lane has the messages that go to one rank, or come from it, in their
+/// order.
 struct Lane {
   bool sends = false;
   /// Both ends cut the messages into segments of so many bytes.

@@ -51,7 +51,7 @@ public:
 
   void broadcast(void *data, std::int64_t bytes, int root);
 
-  /// A new communicator for the callers that give the same colour.
+  /// Returns a new communicator for the callers that give the same colour.
   MPI_Comm split(int colour, int key);
 
 private:

@@ -55,9 +55,9 @@ public:
   void sendDatagram(int peer, std::uint32_t flow, std::string_view bytes);
   int receiveDatagram(std::uint32_t flow, void *data, std::size_t bytes);
 
-  /// True while the launcher does not hear all hosts, or cannot be heard here.
+  /// Returns whether the launcher misses a host, or cannot be heard here.
   bool isCutOff();
-  /// True once any wait has thrown.
+  /// Returns whether any wait has thrown.
   bool hasGivenUp();
   /// Ends all waits for other sites, here and there.
   void sever();
@@ -65,7 +65,7 @@ public:
 private:
   using Clock = std::chrono::steady_clock;
   using Lock = std::unique_lock<std::mutex>;
-  /// A peer, and the number of a flow.
+  /// A key has a peer and the number of a flow.
   using Key = std::pair<int, std::uint32_t>;
 
   struct Buffer {
@@ -73,7 +73,7 @@ private:
     char *data;
     std::size_t bytes;
   };
-  /// One direction of a flow.
+  /// This is one direction of a flow.
   struct Window {
     std::deque<Buffer> posted;
     /// The receiver has yet to consume these bytes, which begin at offset

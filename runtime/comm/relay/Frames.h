@@ -75,7 +75,7 @@ private:
   std::size_t first = 0;
 };
 
-/// One end of a byte stream. No function blocks or throws.
+/// This is one end of a byte stream. No function blocks or throws.
 class FrameStream {
 public:
   FrameStream(Descriptor input, Descriptor output);
@@ -89,7 +89,7 @@ public:
   std::optional<Frame> take();
 
   std::size_t unsentBytes() const { return unsent.size(); }
-  /// True once the stream has ended, or has brought what is no frame.
+  /// Returns whether the stream has ended, or has brought what is no frame.
   bool isBroken() const { return hasFailed; }
   pollfd readable() const { return {input.get(), POLLIN, 0}; }
   pollfd writable() const {

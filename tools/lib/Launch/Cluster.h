@@ -13,7 +13,7 @@
 
 namespace partita::launch {
 
-/// What a run needs between its hosts.
+/// This says what a run needs between its hosts.
 enum class Reach : uint8_t {
   /// All connect to each other.
   direct,

@@ -19,7 +19,7 @@ struct Ending {
   std::string returnedHost = {};
   /// A line "RANK BYTES" for each rank whose GPU had room for no larger arena.
   Words memoryReports = {};
-  /// True if sites have saved steps that they took together.
+  /// If set, sites have saved steps that they took together.
   bool hasProgressed = false;
   /// With the last two the job has not begun, because the plan needs more than
   /// ssh or counts on faster links than those of the relay.

@@ -33,7 +33,7 @@ std::optional<CheckpointIndex> findLatestIndex(const std::string &path);
 /// Gives `options` the settings of a run with DiLoCo, if they ask for it or
 /// allow it. Returns false otherwise.
 bool keepReplicas(const CheckpointIndex &index, PipelineOptions &options);
-/// True if a compiled plan has all those settings of `options`.
+/// Returns whether a compiled plan has all those settings of `options`.
 bool mixesAs(const plan::Plan &compiled, const PipelineOptions &options);
 
 } // namespace partita::launch

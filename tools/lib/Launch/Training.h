@@ -86,7 +86,7 @@ public:
   bool beginsAnew = false;
   /// Whether lost hosts may return, and changed speeds lead to a new plan.
   bool adapts = true;
-  /// Whether DiLoCo has a job for each site.
+  /// If set, DiLoCo has a job for each site.
   bool relays = true;
   /// Each host runs this shell command before its inputs are looked for.
   std::string preparation;
