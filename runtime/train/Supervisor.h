@@ -56,7 +56,7 @@ public:
   /// The first rank of this process sets these two when it ends.
   std::atomic<std::int64_t> stepsDone{0};
   int signal = 0;
-  /// Returns whether the watchdog or the loss of a site has ended the job.
+  /// If set, the watchdog or the loss of a site has ended the job.
   std::atomic<bool> halted{false};
   bool hasLostSites = false;
 
