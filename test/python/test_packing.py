@@ -15,7 +15,7 @@ import torch
 import transformers as hf
 from partita_torch import InputError, export
 from partita_torch.cli import main
-from partita_torch.exporting.packed_model import packed
+from partita_torch.exporting.libraries.packed_model import packed
 from partita_torch.text.packed_rows import best_fit, packed_rows
 from partita_torch.text.samples import Sample
 from quick_build import toolchain_for

@@ -12,8 +12,8 @@ import pytest
 import torch
 from families import build_family
 from partita_torch import InputError, export
-from partita_torch.exporting.packed_model import packed
-from partita_torch.exporting.recurrences import fused_recurrences
+from partita_torch.exporting.libraries.packed_model import packed
+from partita_torch.exporting.libraries.recurrences import fused_recurrences
 from test_export import evaluate
 from transformers.models.qwen3_5 import modeling_qwen3_5 as source
 

@@ -7,7 +7,7 @@ import partita_torch
 import pytest
 import torch
 import transformers
-from partita_torch.exporting.spec_augment import mask_spans
+from partita_torch.exporting.libraries.spec_augment import mask_spans
 from scipy.optimize import linear_sum_assignment
 from steps import losses_of, train
 from torch import nn

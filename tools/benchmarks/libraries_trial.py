@@ -20,7 +20,7 @@ from torch import Tensor
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 
 from partita_torch import InputError, export
-from partita_torch.command import error_in
+from partita_torch.driver import error_in
 from partita_torch.training.runs import read_metrics
 
 TRAINS, REFUSED, WRONG, FAILS, LEFT_OUT = (

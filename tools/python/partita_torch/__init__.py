@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from .errors import InputError
 
 if TYPE_CHECKING:
-    from .exporting.exporter import export
-    from .exporting.matching import match
+    from .exporter import export
+    from .exporting.tracing.matching import match
     from .models.pretrained import load_pretrained
     from .training.interface import train
     from .workers.loaders import SeededLoader
@@ -29,9 +29,9 @@ __all__ = [
 def __getattr__(name: str) -> object:
     # PyTorch takes seconds to import, and --help and bad input do not need it.
     modules = {
-        "export": ".exporting.exporter",
+        "export": ".exporter",
         "load_pretrained": ".models.pretrained",
-        "match": ".exporting.matching",
+        "match": ".exporting.tracing.matching",
         "train": ".training.interface",
         "SeededDataset": ".workers.seeding",
         "SeededLoader": ".workers.loaders",

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 import numpy as np
 
-from .. import command
+from .. import driver
 from ..errors import InputError
 from ..models import pretrained
 from ..text.data_folder import list_images
@@ -51,7 +51,7 @@ def run(argv: Sequence[str]) -> NoReturn:
         # Options such as --beta1 are checked against the default optimizer.
         usual = {} if "optimizer" in given else {"optimizer": "adamw"}
         devices = _devices(given)
-        command.check_words(
+        driver.check_words(
             ["--data=.", *held_out, *request.words], options | usual | devices
         )
     except InputError as error:
@@ -93,7 +93,7 @@ def run(argv: Sequence[str]) -> NoReturn:
     if given.get("restart") or not any(checkpoints.glob("step-*")):
         model, data = Path(words[0]), Path(words[1].removeprefix("--data="))
         _check_step(own, model, data, chosen | given)
-    command.become_training(
+    driver.become_training(
         [*words, f"--run-dir={directory}", *request.words], options | chosen
     )
 
@@ -121,7 +121,7 @@ def _devices(given: Mapping[str, Any]) -> dict[str, Any]:
     """All GPUs that are there, in the best precision that all of them have."""
     if given.get("target") == "cpu":
         return {}
-    gpus = command.detect_gpus(given)
+    gpus = driver.detect_gpus(given)
     if not gpus:
         return {} if "target" in given else {"target": "cpu"}
     chosen: dict[str, Any] = {

@@ -81,7 +81,7 @@ def export_model(flags: argparse.Namespace) -> str:
         size = inputs["pixel_values"].shape[2:]
         if options := image_options(flags.model, module, size):
             metadata["partita.image_options"] = options
-    from ..exporting.exporter import export
+    from ..exporter import export
     from ..models.side_files import place_of, write_side_files
 
     with contextlib.ExitStack() as undo:
@@ -101,7 +101,7 @@ def export_model(flags: argparse.Namespace) -> str:
             )
         elif flags.pack_samples:
             require_packable(task)
-            from ..exporting.packed_model import packed
+            from ..exporting.libraries.packed_model import packed
 
             shape = inputs["input_ids"].shape
             inputs = undo.enter_context(packed(module, *shape))

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from .. import command
+from .. import driver
 from ..errors import InputError
 from .flags import (
     add_data_flags,
@@ -114,7 +114,7 @@ def _make_parser() -> tuple[
         for each in parser._actions
         if each.dest not in ("help", "config")
     }
-    for name, value in command.list_options().items():
+    for name, value in driver.list_options().items():
         if name not in parser._option_string_actions and name != "--data":
             arity: Any = "?" if value.startswith("[=") else None if value else 0
             add(
@@ -207,7 +207,7 @@ def parse(argv: Sequence[str]) -> TrainRequest:
         for word in unknown:
             _refuse_counterpart("", word.partition("=")[0])
         if unknown:
-            command.check_words(unknown[:1], {})
+            driver.check_words(unknown[:1], {})
             raise InputError(f"unexpected '{unknown[0]}'")
         given = _read_config(flags.config) if flags.config else {}
     except InputError as error:

@@ -12,8 +12,8 @@ from typing import Any
 import torch
 from transformers.core_model_loading import revert_weight_conversion
 
-from ..exporting.dense_experts import unmarked_stacks
-from ..exporting.experts import keys_of_experts
+from ..exporting.libraries.dense_experts import unmarked_stacks
+from ..exporting.libraries.experts import keys_of_experts
 from .pretrained import without_weights
 
 

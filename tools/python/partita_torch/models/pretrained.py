@@ -128,7 +128,7 @@ def example_inputs(
     """A batch of the right shapes for a module from load_pretrained."""
     import torch
 
-    from ..exporting.rope_scaling import has_dynamic_rope
+    from ..exporting.libraries.rope_scaling import has_dynamic_rope
 
     has_decoder = task_of_module(module) == "seq2seq-lm"
     if target_length and not has_decoder:
@@ -355,7 +355,7 @@ def _load_weights(
     may_resize: bool,
 ) -> Pretrained:
     """Loads the checkpoint itself, without an adapter that lies beside it."""
-    from ..exporting.experts import with_stacked_experts
+    from ..exporting.libraries.experts import with_stacked_experts
     from .hollow import load_hollow
 
     options = {

@@ -12,9 +12,9 @@ import torch
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
 from ..errors import summary
-from ..exporting.rope_scaling import rope_scaled_by_sample
+from ..exporting.libraries.rope_scaling import rope_scaled_by_sample
 from ..exporting.snapshot import untouched
-from ..exporting.writes import named_state
+from ..exporting.tracing.writes import named_state
 from .fixed_draws import fixed_draws, pattern
 from .losses import Loss
 from .outcome import STEPS, Outcome, SkippedError, Tensors, norm

@@ -9,7 +9,7 @@ from typing import Any
 import onnx_ir as ir
 import torch
 
-from ..exporting.modes import enter_training
+from ..exporting.pipeline.modes import enter_training
 from ..exporting.snapshot import untouched
 from .eager import EagerStep
 from .outcome import Tensors

@@ -20,7 +20,7 @@ import torch
 from torch.utils._pytree import tree_leaves
 
 from ..exporting.nodes import scopes_of
-from ..exporting.stored_state import writes_of
+from ..exporting.onnx.stored_state import writes_of
 from .eager import EagerStep
 from .editing import Editor
 from .fixed_draws import pattern, pattern_in_graph

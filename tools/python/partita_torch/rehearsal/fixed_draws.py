@@ -16,9 +16,9 @@ import onnx_ir as ir
 import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from ..exporting.draws import respelled
-from ..exporting.evaluation import MODE_DROPOUT, is_draw
-from ..exporting.library_functions import drawing_with_torch
+from ..exporting.tracing.draws import respelled
+from ..exporting.onnx.evaluation import MODE_DROPOUT, is_draw
+from ..exporting.libraries.library_functions import drawing_with_torch
 from ..exporting.nodes import fx_target
 from .editing import Editor
 from .outcome import SkippedError

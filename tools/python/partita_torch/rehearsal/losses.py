@@ -17,8 +17,8 @@ import onnx_ir as ir
 import torch
 from torch.nn import functional as F
 
-from ..exporting.stored_state import writes_of
-from ..exporting.translation import TRAINING_ONLY
+from ..exporting.onnx.stored_state import writes_of
+from ..exporting.pipeline.translation import TRAINING_ONLY
 from ..text.labels import IGNORE_INDEX
 from .editing import Editor
 from .fixed_draws import pattern, pattern_in_graph

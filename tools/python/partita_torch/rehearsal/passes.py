@@ -11,7 +11,7 @@ from typing import Any
 
 import torch
 
-from .. import command
+from .. import driver
 from ..digests import digest_of
 from ..exporting.snapshot import Snapshot
 
@@ -36,7 +36,7 @@ class Pass:
         home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser(
             "~/.cache"
         )
-        compiler = os.stat(command.find_partita())
+        compiler = os.stat(driver.find_partita())
         versions = compiler.st_size, compiler.st_mtime_ns, torch.__version__
         folder = Path(cache or Path(home, "partita"), ".rehearsals")
         self._file = folder / digest_of([repr(versions), *digests])

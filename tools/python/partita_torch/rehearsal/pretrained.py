@@ -91,7 +91,7 @@ def rehearse_pretrained(
             )
             undo.enter_context(vision.taking_images(module, flags.train_vision))
         if flags.pack_samples:
-            from ..exporting.packed_model import packed
+            from ..exporting.libraries.packed_model import packed
 
             undo.enter_context(packed(module, 1, *shapes["input_ids"]))
 

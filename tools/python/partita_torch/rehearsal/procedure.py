@@ -13,7 +13,7 @@ from pathlib import Path
 import onnx_ir as ir
 
 from ..errors import InputError, RehearsalError, summary
-from ..exporting.writes import named_state
+from ..exporting.tracing.writes import named_state
 from .budget import choose_batch
 from .eager import EagerStep
 from .editing import Editor

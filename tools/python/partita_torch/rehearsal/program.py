@@ -15,7 +15,7 @@ import onnx_ir as ir
 import torch
 from safetensors.torch import load_file
 
-from .. import command
+from .. import driver
 from .outcome import STEPS, Outcome, SkippedError, Tensors
 
 _CORE = {"kind": "cpu-core", "nodes": 1, "devices": 1, "memory": "100 TB"}
@@ -94,7 +94,7 @@ class Program:
     def _partita(self, verb: str, batch: int, *words: object) -> None:
         with self._saved() as file:
             own = verb, file, f"--batch={batch}", *self._flags, *words
-            self._call(command.find_partita(), *own)
+            self._call(driver.find_partita(), *own)
 
     def _call(self, *words: object) -> None:
         done = subprocess.run(
@@ -107,7 +107,7 @@ class Program:
         )
         if not done.returncode:
             return
-        said = command.error_in(done.stderr).partition("\n")[0]
+        said = driver.error_in(done.stderr).partition("\n")[0]
         if "finite" in said:
             raise NotFiniteError(said.partition(";")[0])
         raise SkippedError(

@@ -17,11 +17,11 @@ import onnx_ir as ir
 import safetensors.torch
 import torch
 
-from .. import command
+from .. import driver
 from ..digests import digest_of, digest_of_graph, digest_of_weights
 from ..errors import InputError
-from ..exporting.stored_state import writes_of
-from ..exporting.writes import named_state
+from ..exporting.onnx.stored_state import writes_of
+from ..exporting.tracing.writes import named_state
 from ..rehearsal.eager import EagerStep
 from ..rehearsal.passes import Pass, digest_of_code
 from ..rehearsal.procedure import Rehearsal, rehearse
@@ -278,7 +278,7 @@ class Call:
         saved = Path(options.get("save", run.directory / "weights"))
         saved_before = _time_of_weights(saved)
         try:
-            command.run_training(
+            driver.run_training(
                 words, options, listener.answer if handlers else None
             )
         except (KeyboardInterrupt, RuntimeError) as error:
@@ -371,7 +371,7 @@ def _time_of_weights(folder: Path) -> int | None:
 
 def _load(recipe: Recipe, model: Path, source: Path) -> None:
     with scratch_in(source) as folder:
-        command.export_state(model, source, folder / "state.safetensors")
+        driver.export_state(model, source, folder / "state.safetensors")
         trained = safetensors.torch.load_file(folder / "state.safetensors")
         # A state dict would lack the written buffers that are not persistent.
         with torch.no_grad():

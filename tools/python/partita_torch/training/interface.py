@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 
-from .. import command
+from .. import driver
 from ..errors import InputError
 from ..staging import scratch_in
 from . import lightning
@@ -119,7 +119,7 @@ def train(
     _check_functions(compute_metrics, on_epoch_end, evaluates)
     if on_epoch_end and evaluates:
         options.setdefault("eval_every", "epoch")
-    command.check_options(
+    driver.check_options(
         {k: x for k, x in options.items() if k != "validation_split"}, evaluates
     )
 

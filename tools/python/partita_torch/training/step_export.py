@@ -15,11 +15,11 @@ import torch
 
 from ..errors import InputError
 from ..exporting.interface import example_arguments, named_outputs
-from ..exporting.modes import enter_training
+from ..exporting.pipeline.modes import enter_training
 from ..exporting.snapshot import untouched
-from ..exporting.stored_state import make_writes_persistent, save
-from ..exporting.tracing import Tensors, Tracer, UnownedTensorError, traceable
-from ..exporting.translation import Translation, translate
+from ..exporting.onnx.stored_state import make_writes_persistent, save
+from ..exporting.pipeline.tracer import Tensors, Tracer, UnownedTensorError, traceable
+from ..exporting.pipeline.translation import Translation, translate
 from .batches import as_tensor, fields_in, spell
 from .step import Recipe
 

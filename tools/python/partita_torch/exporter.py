@@ -1,0 +1,105 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Exports a torch.nn.Module to ONNX with nothing lost for training."""
+
+import functools
+import os
+import warnings
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import torch
+
+from .errors import InputError
+from .rehearsal.examples import rehearse_example
+from .staging import staged
+from .exporting.interface import example_arguments, example_tensors, named_outputs
+from .exporting.pipeline.modes import enter_training
+from .exporting.onnx.stored_state import leave_in_files, save
+from .exporting.pipeline.tracer import Tracer, traceable
+from .exporting.pipeline.translation import Translation, insist_on_batch, translate
+
+
+def export(
+    module: torch.nn.Module,
+    inputs: torch.Tensor | Sequence[torch.Tensor] | Mapping[str, torch.Tensor],
+    path: str | os.PathLike[str],
+    *,
+    input_names: Sequence[str] | None = None,
+    output_names: Sequence[str] | None = None,
+    dropout: bool = True,
+    dynamic_batch: bool | None = None,
+    keep_modes: bool = False,
+    strict: bool = False,
+    rehearse: bool = False,
+    metadata: Mapping[str, str] | None = None,
+    stored: Mapping[str, tuple[str, ...]] | None = None,
+) -> None:
+    """Writes `module` to `path`, and its weights to `path` + ".data".
+
+    Args:
+        module: Left unchanged. Parameters keep their state_dict names.
+        inputs: An example batch, as positional or keyword arguments of
+            `forward`. The first dimension of each tensor is the batch.
+        path: The ONNX file.
+        input_names: Default: the names of `forward`'s arguments.
+        output_names: Names for the tensors that `forward` returns or, if it
+            returns a mapping, the keys to export. Default: "logits" for one
+            tensor or a mapping with that key, otherwise every tensor.
+            An output that is called like an input gets the suffix "_output".
+        dropout: False switches off dropout, stochastic depth and all other
+            random draws that the module makes only in training.
+        dynamic_batch: False fixes the batch size at the example's, and True
+            refuses a module that needs that. By default it is fixed only then,
+            with a warning.
+        keep_modes: True skips `module.train()`, so that submodules in eval
+            mode, such as a frozen batch norm, stay so.
+        strict: True refuses what a graph cannot keep, such as NumPy's draws or
+            a gradient hook. Otherwise that is a warning.
+        rehearse: True compares two steps of a compiled program on `inputs`
+            with eager PyTorch, and writes nothing if they differ.
+        metadata: Further entries of the ONNX model's metadata.
+        stored: For parameters that stay in the safetensors files of the folder
+            that `metadata` names, the file and the key. They become inputs. A
+            third entry names a folder beside `path` that has the file instead.
+
+    Raises:
+        InputError: The module cannot be exported with these inputs.
+    """
+    path = Path(path)
+    if path.is_dir():
+        raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
+    select = functools.partial(named_outputs, names=output_names)
+
+    def attempt(is_dynamic: bool) -> Translation:
+        args, kwargs = example_arguments(module, inputs, is_dynamic)
+        example = functools.partial(example_tensors, inputs)
+        tracer = Tracer(module, args, kwargs, example, select, is_dynamic, {})
+        return translate(tracer, input_names or [], dropout=dropout)
+
+    with staged(path.parent) as scratch:
+        with traceable(module):
+            if not keep_modes:
+                enter_training(module)
+            try:
+                result = attempt(is_dynamic=dynamic_batch is not False)
+            except InputError:
+                if dynamic_batch is not None:
+                    raise
+                result = attempt(is_dynamic=False)
+                size = len(example_tensors(inputs)[0])
+                insist_on_batch(result.model, size)
+                warnings.warn(
+                    f"{module._get_name()} can be traced for one batch size only, so it is "
+                    f"exported for the example's {size}; train with --batch {size}, or "
+                    "export with an example of another size",
+                    stacklevel=2,
+                )
+            result.report(strict=strict)
+            result.model.metadata_props.update(metadata or {})
+            if stored:
+                leave_in_files(result.model, stored)
+            save(result.model, scratch / path.name)
+        if rehearse:
+            file = scratch / path.name
+            rehearse_example(file, module, inputs, select, keep_modes)
