@@ -1,0 +1,36 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Chooses the target, the precision and the ranks for the GPUs of a run."""
+
+from collections.abc import Mapping
+from typing import Any
+
+_FIRST_WITH_BF16 = 80
+# With one of these, the user has chosen the ranks.
+_PLACEMENTS = (
+    "ranks",
+    "grid",
+    "hosts",
+    "machine",
+    "plan",
+    "pipeline",
+    "servers",
+)
+
+
+def gpu_options(given: Mapping[str, Any], gpus: list[int]) -> dict[str, Any]:
+    """Returns the options that use all GPUs, in the best precision they share.
+
+    Args:
+        given: The user's options. The result has none of these keys.
+        gpus: Their compute capabilities, from `driver.detect_gpus`. Without
+            any, the target is the CPU.
+    """
+    chosen: dict[str, Any] = {"target": "cpu"}
+    if gpus and given.get("target") != "cpu":
+        chosen["target"] = "cuda"
+        has_bf16 = min(gpus) >= _FIRST_WITH_BF16
+        chosen["precision"] = "bf16" if has_bf16 else "fp16"
+        if not given.keys() & _PLACEMENTS:
+            chosen["ranks"] = len(gpus)
+    return {key: each for key, each in chosen.items() if key not in given}
