@@ -10,14 +10,23 @@ from pathlib import Path
 
 import torch
 
+from .devices.host import on_host
 from .errors import InputError
+from .exporting.interface import (
+    example_arguments,
+    example_tensors,
+    named_outputs,
+)
+from .exporting.onnx.stored_state import leave_in_files, save
+from .exporting.pipeline.modes import enter_training
+from .exporting.pipeline.tracer import Tracer, traceable
+from .exporting.pipeline.translation import (
+    Translation,
+    insist_on_batch,
+    translate,
+)
 from .rehearsal.examples import rehearse_example
 from .staging import staged
-from .exporting.interface import example_arguments, example_tensors, named_outputs
-from .exporting.pipeline.modes import enter_training
-from .exporting.onnx.stored_state import leave_in_files, save
-from .exporting.pipeline.tracer import Tracer, traceable
-from .exporting.pipeline.translation import Translation, insist_on_batch, translate
 
 
 def export(
@@ -77,7 +86,8 @@ def export(
         tracer = Tracer(module, args, kwargs, example, select, is_dynamic, {})
         return translate(tracer, input_names or [], dropout=dropout)
 
-    with staged(path.parent) as scratch:
+    roots = {"module": module, "inputs": inputs}
+    with on_host(roots), staged(path.parent) as scratch:
         with traceable(module):
             if not keep_modes:
                 enter_training(module)

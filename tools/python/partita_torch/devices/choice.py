@@ -1,0 +1,147 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Chooses the target and the precision of a run as the script has them."""
+
+import dataclasses
+import os
+import subprocess
+import sys
+import traceback
+import warnings
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any
+
+import torch
+
+from .. import driver, targets
+from ..exporting.source_lines import is_ours
+from .mixed_precision import active_autocast
+from .settings import allows_tf32
+
+_NAMES = {torch.bfloat16: "bf16", torch.float16: "fp16"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Habits:
+    """Where and in which precision a script computes."""
+
+    is_on_gpu: bool
+    autocast: torch.dtype | None
+    # Most elements of the weights have this type.
+    weights: torch.dtype | None
+    has_tf32: bool
+    # The trace adds the types of the step's autocast regions.
+    traced: set[torch.dtype] = dataclasses.field(default_factory=set)
+
+    @classmethod
+    def of(cls, module: torch.nn.Module) -> "Habits":
+        weights = list(module.parameters())
+        is_on_gpu = any(x.is_cuda for x in (*weights, *module.buffers()))
+        sizes: Counter[torch.dtype] = Counter()
+        for each in weights:
+            is_lazy = torch.nn.parameter.is_lazy(each)
+            if not is_lazy and each.is_floating_point():
+                sizes[each.dtype] += each.numel()
+        return cls(
+            is_on_gpu,
+            active_autocast("cuda" if is_on_gpu else "cpu"),
+            max(sizes, key=sizes.__getitem__, default=None),
+            allows_tf32(),
+        )
+
+    def mixed_precision(self) -> tuple[str, str] | None:
+        """Returns the type of the script's autocast, and where that is set."""
+        traced = {_NAMES[x] for x in self.traced if x in _NAMES}
+        if traced:
+            # Of the two, bf16 has the range for both.
+            return min(traced), "the step's autocast"
+        if self.autocast in _NAMES:
+            return _NAMES[self.autocast], "the autocast around the call"
+        # Accelerate's autocast may have come off with its wrappers.
+        state = sys.modules.get("accelerate.state")
+        shared = state.AcceleratorState._shared_state if state else {}
+        if (name := shared.get("_mixed_precision")) in _NAMES.values():
+            return name, "Accelerate's mixed precision"
+        return None
+
+    def precision(self) -> tuple[str, str]:
+        if mixed := self.mixed_precision():
+            return mixed
+        if self.weights in _NAMES:
+            return _NAMES[self.weights], "the module's weights"
+        if self.has_tf32:
+            return "tf32", "PyTorch's matmul precision"
+        return "fp32", "the script"
+
+
+def choose(
+    habits: Habits, options: Mapping[str, Any]
+) -> tuple[dict[str, Any], list[str]]:
+    """Returns the options that `options` leave open, and the lines to print."""
+    target = options.get("target")
+    if not habits.is_on_gpu or target == "cpu":
+        return {}, _unfollowed(habits, options)
+    gpus = driver.detect_gpus(options)
+    if not target and (obstacle := _obstacle(gpus)):
+        warnings.warn(
+            f"the module is on a GPU, but trains on the CPU, because "
+            f'{obstacle}; pass target="cpu" if you want that, or run '
+            "`partita doctor`",
+            stacklevel=_depth_of_user(),
+        )
+        return {}, _unfollowed(habits, options)
+
+    chosen = targets.gpu_options(options, gpus) if gpus else {}
+    precision, reason = options.get("precision"), "given"
+    if not precision:
+        precision, reason = habits.precision()
+        # These are the GPUs before Ampere.
+        if chosen.get("precision") == "fp16" and precision in ("bf16", "tf32"):
+            reason = f"the GPU lacks the {precision} of {reason}"
+            precision = "fp16" if precision == "bf16" else "fp32"
+        chosen["precision"] = precision
+    count = f" on {chosen['ranks']} GPUs" if chosen.get("ranks", 1) > 1 else ""
+    return chosen, [f"device    cuda{count} in {precision}, as {reason}"]
+
+
+def _unfollowed(habits: Habits, options: Mapping[str, Any]) -> list[str]:
+    """Returns the line for a run whose precision is not taken from the script."""
+    line = f"device    {options.get('target', 'cpu')} in "
+    mixed = habits.mixed_precision()
+    if "precision" in options or not mixed:
+        line += options.get("precision", "fp32")
+        return [line] if habits.is_on_gpu else []
+    name, source = mixed
+    # CPUs have no fp16.
+    usable = name if options.get("target") == "cuda" else "bf16"
+    return [
+        f"{line}fp32, although {source} has {name}; "
+        f'pass precision="{usable}" for 16 bits'
+    ]
+
+
+def _obstacle(gpus: list[int]) -> str:
+    """Returns why Partita cannot train on these GPUs, or ""."""
+    if not gpus:
+        return "Partita finds no GPU"
+    for capability in sorted(set(gpus)):
+        words = [f"--build-for=sm_{capability}", "--only=toolchain"]
+        result = subprocess.run(
+            [driver.find_partita(), "doctor", *words, "-o", os.devnull],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if result.returncode:
+            said = result.stdout.partition("FAILED: ")[2] or result.stderr
+            cause = said.strip().partition("\n")[0]
+            return f"Partita cannot build for it ({cause})"
+    return ""
+
+
+def _depth_of_user() -> int:
+    """Returns the stack level at which a warning points to the user's call."""
+    frames = traceback.walk_stack(sys._getframe(1))
+    files = enumerate((x.f_code.co_filename for x, _ in frames), start=1)
+    return next((depth for depth, file in files if not is_ours(file)), 1)

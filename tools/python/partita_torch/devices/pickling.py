@@ -1,0 +1,72 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Pickles data for workers, which never use a GPU."""
+
+import ctypes
+import functools
+import operator
+import pickle
+from collections.abc import Callable
+from typing import Any, BinaryIO
+
+import cloudpickle  # type: ignore[import-untyped]
+import torch
+
+from . import redirect
+
+# Workers on other hosts lack this package.
+cloudpickle.register_pickle_by_value(redirect)
+
+
+class _Call:
+    """Is unpickled as the result of a call."""
+
+    def __init__(self, function: Callable[..., Any], *arguments: Any) -> None:
+        self._reduced = function, arguments
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._reduced
+
+
+class _HostPickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """Writes a storage as its bytes, whatever its device and address."""
+
+    def reducer_override(self, thing: Any) -> Any:
+        kind = type(thing)
+        if kind is torch.TypedStorage:
+            wrap = functools.partial(
+                torch.TypedStorage,
+                wrap_storage=thing._untyped_storage,
+                dtype=thing.dtype,
+                _internal=True,
+            )
+            return operator.methodcaller("__call__"), (wrap,)
+        if kind is torch.UntypedStorage and thing.device.type != "meta":
+            return _reduce_storage(thing)
+        if kind is torch.Generator and redirect.is_gpu(thing.device):
+            return redirect.generator_on_host(thing).__reduce__()
+        return super().reducer_override(thing)
+
+
+def _reduce_storage(storage: torch.UntypedStorage) -> tuple[Any, ...]:
+    if not storage.size():
+        return torch.UntypedStorage, ()
+    # NumPy would pin the storage's size for good, and so gets only its address.
+    host = storage.cpu()
+    memory = (ctypes.c_char * host.size()).from_address(host.data_ptr())
+    vars(memory)["owner"] = host
+    as_bytes = functools.partial(torch.frombuffer, dtype=torch.uint8)
+    tensor = _Call(as_bytes, pickle.PickleBuffer(memory))
+    return operator.methodcaller("untyped_storage"), (tensor,)
+
+
+def dump(value: Any, file: BinaryIO) -> None:
+    """Like cloudpickle.dump, but equal values give equal bytes.
+
+    `file.write` also gets buffers that are not `bytes`.
+    """
+    # Any function might call .cuda(). Counting devices does not start CUDA.
+    if torch.cuda.device_count():
+        set_up = _Call(redirect.keep_worker_on_host)
+        value = _Call(operator.itemgetter(1), (set_up, value))
+    _HostPickler(file, protocol=5).dump(value)
