@@ -1,0 +1,119 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Trains a script as its author would, with PyTorch alone."""
+
+import contextlib
+import statistics
+
+import torch
+from partita_torch import SeededLoader
+from script_rows import fields_of
+from torch.utils.data import DataLoader
+
+
+def loop(script):
+    """Returns the losses of the steps and of the evaluations."""
+    f, data = script.features, script.data
+    if f.draws_batches:
+        data = SeededLoader(script.plain_data, f.seed)
+    elif f.data in ("dataset", "stream"):
+        data = DataLoader(data, f.batch)
+    history, done = {}, 0
+    for scheduler in filter(callable, script.schedulers):
+        _follow(script, scheduler, 0)
+
+    for epoch in range(f.epochs):
+        script.model.train()
+        for name in "sampler", "dataset":
+            if hasattr(part := getattr(data, name, None), "set_epoch"):
+                part.set_epoch(epoch)
+        losses = []
+        for batch in data() if callable(data) else data:
+            losses.append(_learn(script, batch, len(losses) + 1, done, epoch))
+            if len(losses) < f.accumulation:
+                continue
+            done += 1
+            metrics = dict(
+                step=done, epoch=epoch + 1, loss=statistics.mean(losses)
+            )
+            history[f"loss of step {done}"], losses = metrics["loss"], []
+            if not f.by_epoch:
+                _schedule(script, done)
+            if f.callback_every and done % f.callback_every == 0:
+                script.on_step_end(script.model, metrics)
+
+        if f.evaluates:
+            metrics["eval_loss"] = _evaluate(script)
+            history[f"eval_loss after step {done}"] = metrics["eval_loss"]
+        if f.scheduler == "ReduceLROnPlateau":
+            for scheduler in script.schedulers:
+                scheduler.step(metrics["eval_loss"])
+        elif f.by_epoch:
+            _schedule(script, epoch + 1)
+        if f.on_epoch_end:
+            script.on_epoch_end(script.model, metrics)
+    return history
+
+
+def _loss_of(script, batch, step=0, epoch=0):
+    f = script.features
+    if f.form == "step":
+        counts = dict(step=step, epoch=epoch)
+        return script.step(script.model, batch, *map(counts.get, f.counters))
+    if f.form == "step_of_batch":
+        return script.step(batch)
+    x, y = (each.to(f.device) for each in fields_of(batch))
+    loss = script.loss if f.form == "loss" else script.error
+    return loss(script.model(x), y)
+
+
+def _learn(script, batch, number, step, epoch):
+    """Takes the batch with this number, from 1, of those that make a step."""
+    f, accelerator = script.features, script.accelerator
+    with (
+        accelerator.accumulate(script.model)
+        if accelerator
+        else contextlib.nullcontext()
+    ):
+        loss = _loss_of(script, batch, step, epoch)
+        if accelerator:
+            accelerator.backward(loss)
+        else:
+            (loss / f.accumulation).backward()
+        if number == f.accumulation:
+            if f.clip_norm:
+                trained = [
+                    x for each in _groups(script) for x in each["params"]
+                ]
+                torch.nn.utils.clip_grad_norm_(trained, f.clip_norm)
+            for optimizer in script.optimizers:
+                optimizer.step()
+                optimizer.zero_grad()
+    return loss.item()
+
+
+def _groups(script):
+    return [group for each in script.optimizers for group in each.param_groups]
+
+
+def _schedule(script, count):
+    for scheduler in script.schedulers:
+        if callable(scheduler):
+            _follow(script, scheduler, count)
+        else:
+            scheduler.step()
+
+
+def _follow(script, function, count):
+    if (rate := function(count)) is not None:
+        for group in _groups(script):
+            group["lr"] = rate
+
+
+@torch.no_grad()
+def _evaluate(script):
+    script.model.eval()
+    data = script.eval_data
+    if not isinstance(data, DataLoader):
+        data = DataLoader(data, script.features.batch)
+    return statistics.mean(_loss_of(script, batch).item() for batch in data)
