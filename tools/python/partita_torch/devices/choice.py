@@ -61,7 +61,7 @@ class Habits:
         # Accelerate's autocast may have come off with its wrappers.
         state = sys.modules.get("accelerate.state")
         shared = state.AcceleratorState._shared_state if state else {}
-        if (name := shared.get("_mixed_precision")) in _NAMES.values():
+        if (name := shared.get("_mixed_precision", "")) in _NAMES.values():
             return name, "Accelerate's mixed precision"
         return None
 

@@ -77,7 +77,7 @@ class Placement:
         if self._habits.is_on_gpu:
             enter(mixed_precision.gpu_autocast_on_host())
         # No tensor can be on a GPU before CUDA has started.
-        if torch.cuda.is_initialized() or _defaults_to_gpu():
+        if torch.cuda.is_initialized() or is_gpu(torch.get_default_device()):
             self._transfer.to_host()
             enter(cuda_as_cpu())
             enter(settings.capturable_on_host())
@@ -85,11 +85,6 @@ class Placement:
     def _leave_host(self) -> None:
         self._settings.close()
         self._transfer.to_devices()
-
-
-def _defaults_to_gpu() -> bool:
-    """torch.get_default_device() would start CUDA to find the index."""
-    return is_gpu(torch.utils._device.CURRENT_DEVICE)
 
 
 @contextlib.contextmanager

@@ -34,7 +34,7 @@ class _HostPickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, thing: Any) -> Any:
         kind = type(thing)
         if kind is torch.TypedStorage:
-            wrap = functools.partial(
+            wrap = functools.partial(  # type: ignore[misc]
                 torch.TypedStorage,
                 wrap_storage=thing._untyped_storage,
                 dtype=thing.dtype,
@@ -45,7 +45,12 @@ class _HostPickler(cloudpickle.Pickler):  # type: ignore[misc]
             return _reduce_storage(thing)
         if kind is torch.Generator and redirect.is_gpu(thing.device):
             return redirect.generator_on_host(thing).__reduce__()
-        return super().reducer_override(thing)
+        reduced = super().reducer_override(thing)
+        if issubclass(kind, type) and reduced is not NotImplemented:
+            # Pickling an instance adds this to its class, for the next time.
+            for members, _ in reduced[2:3]:
+                members.pop("__slotnames__", None)
+        return reduced
 
 
 def _reduce_storage(storage: torch.UntypedStorage) -> tuple[Any, ...]:

@@ -2,7 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Makes PyTorch read the device `cuda` as `cpu`.
 
-The workers get this file by value, so it imports nothing of the package.
+The workers get this file by value, so it may refer only to PyTorch's objects.
 """
 
 import contextlib
@@ -13,8 +13,8 @@ from typing import Any
 from unittest import mock
 
 import torch
-import torch.overrides
-import torch.utils._device
+from torch.overrides import TorchFunctionMode
+from torch.utils._device import DeviceContext
 
 
 def is_gpu(device: object) -> bool:
@@ -33,7 +33,7 @@ def generator_on_host(generator: torch.Generator) -> torch.Generator:
     return torch.Generator("cpu").manual_seed(seed % 2**64)
 
 
-class CudaAsCpu(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
+class CudaAsCpu(TorchFunctionMode):  # type: ignore[misc]
     def __torch_function__(
         self,
         func: Callable[..., Any],
@@ -87,24 +87,17 @@ def _legacy_type_on_host(kind: Any) -> Any:
 @contextlib.contextmanager
 def cuda_as_cpu() -> Iterator[None]:
     """Also covers the default device, whose mode sees each call last."""
-    default = torch.utils._device.DeviceContext
-    create = default.__init__
+    create = DeviceContext.__init__
 
     def create_on_host(context: Any, device: Any) -> None:
         create(context, "cpu" if is_gpu(device) else device)
 
-    with contextlib.ExitStack() as undo:
-        patch = mock.patch.object
-        undo.enter_context(patch(default, "__init__", create_on_host))
-        for mode in torch.overrides._get_current_function_mode_stack():
-            if isinstance(mode, default) and is_gpu(mode.device):
-                undo.enter_context(patch(mode, "device", torch.device("cpu")))
-        if torch._C._get_default_device() == "cuda":
-            kind = torch.empty(0, device="cpu").type()
-            on_gpu = kind.replace(".", ".cuda.")
-            undo.callback(torch.set_default_tensor_type, on_gpu)
-            torch.set_default_tensor_type(kind)
-        undo.enter_context(CudaAsCpu())
+    has_default = is_gpu(torch.get_default_device())
+    with (
+        torch.device("cpu") if has_default else contextlib.nullcontext(),
+        mock.patch.object(DeviceContext, "__init__", create_on_host),
+        CudaAsCpu(),
+    ):
         yield
 
 

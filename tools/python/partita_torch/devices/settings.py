@@ -4,21 +4,10 @@
 
 import contextlib
 import sys
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Iterator
 from unittest import mock
 
 import torch
-
-# A setting of "none" inherits from those that come before it here.
-_PRECISIONS = (
-    ("generic", "all"),
-    *(
-        (backend, operator)
-        for backend in ("cuda", "mkldnn")
-        for operator in ("all", "conv", "rnn", "matmul")
-    ),
-)
 
 
 def allows_tf32() -> bool:
@@ -32,30 +21,37 @@ def plain_fp32() -> Iterator[None]:
 
     torch.export also fails if cuDNN's old and new flags disagree.
     """
-    # Older versions of PyTorch tell only the inherited value.
-    has_raw = hasattr(torch.backends, "_get_fp32_precision_state")
-    raw = {"raw": True} if has_raw else {}
-    core = torch._C
-    old_flags: list[tuple[Callable[[], Any], Callable[[Any], Any], Any]] = [
-        (
-            core._get_float32_matmul_precision,
-            core._set_float32_matmul_precision,
-            "highest",
-        ),
-        (core._get_cudnn_allow_tf32, core._set_cudnn_allow_tf32, True),
-    ]
-    with contextlib.ExitStack() as undo:
-        for key in reversed(_PRECISIONS):
-            value = core._get_fp32_precision_getter(*key, **raw)
-            undo.callback(core._set_fp32_precision_setter, *key, value, **raw)
-        for read, write, _ in old_flags:
-            with contextlib.suppress(RuntimeError):
-                undo.callback(write, read())
-        for key in _PRECISIONS:
-            core._set_fp32_precision_setter(*key, "none")
-        for _, write, default in old_flags:
-            write(default)
+    backends = torch.backends
+    cudnn, onednn = backends.cudnn, backends.mkldnn
+    # With "none", each of these inherits from one that comes before it.
+    owners = [backends, cudnn, cudnn.conv, cudnn.rnn, backends.cuda.matmul]
+    owners += onednn, onednn.conv, onednn.rnn, onednn.matmul
+    saved = [each.fp32_precision for each in owners]
+    # The old flags cannot be read once the new ones contradict them.
+    matmul_precision, cudnn_tf32 = "highest", True
+    with contextlib.suppress(RuntimeError):
+        matmul_precision = torch.get_float32_matmul_precision()
+    with contextlib.suppress(RuntimeError):
+        cudnn_tf32 = cudnn.allow_tf32
+
+    def apply(matmul: str, convolutions: bool, values: list[str]) -> None:
+        torch.set_float32_matmul_precision(matmul)
+        cudnn.allow_tf32 = convolutions
+        for owner, value in zip(owners, values, strict=True):
+            owner.fp32_precision = "none"
+            if owner.fp32_precision != value:
+                owner.fp32_precision = value
+
+    # These are PyTorch's defaults, of which TF32 reaches only a GPU.
+    plain = ["tf32" if x in (cudnn.conv, cudnn.rnn) else "none" for x in owners]
+    if saved == plain:
         yield
+        return
+    try:
+        apply("highest", True, plain)
+        yield
+    finally:
+        apply(matmul_precision, cudnn_tf32, saved)
 
 
 @contextlib.contextmanager

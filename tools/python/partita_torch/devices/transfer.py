@@ -2,7 +2,6 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Moves a script's tensors to the host and back, in place."""
 
-import contextlib
 import weakref
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Any
@@ -10,9 +9,9 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
-from torch.utils._python_dispatch import is_traceable_wrapper_subclass
 from torch.utils.weak import WeakIdKeyDictionary
 
+from ..exporting.torch_internals import DisableTorchFunction
 from .reach import reached_by
 
 _HOST = torch.device("cpu")
@@ -46,7 +45,8 @@ class Transfer:
         copies: dict[Any, torch.UntypedStorage] = {}
         try:
             for each in tensors:
-                if not is_traceable_wrapper_subclass(each):
+                # A subclass with its own dispatch has no plain storage.
+                if type(each).__torch_dispatch__ is Tensor.__torch_dispatch__:
                     self._homes[each] = each.device
                     _move(each, _HOST, copies)
         finally:
@@ -118,9 +118,7 @@ def _move(
     copies: dict[Any, torch.UntypedStorage],
 ) -> None:
     """`copies` maps the storages that have moved to their new ones."""
-    with contextlib.ExitStack() as modes:
-        modes.enter_context(torch._C.DisableTorchFunction())
-        modes.enter_context(torch.inference_mode(tensor.is_inference()))
+    with DisableTorchFunction(), torch.inference_mode(tensor.is_inference()):
         data = tensor.data
         is_plain = not (data.is_conj() or data.is_neg() or data.is_quantized)
         if data.layout != torch.strided or data.is_nested or not is_plain:
