@@ -10,6 +10,7 @@
 #include "codegen/Program/LinkFile.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "tools/lib/Doctor/Models.h"
+#include "tools/lib/Doctor/ScriptTrial.h"
 #include "tools/lib/Doctor/TimedSteps.h"
 #include "tools/lib/Doctor/Trials.h"
 #include "tools/lib/Frontend/Version.h"
@@ -40,6 +41,8 @@ struct Doctor {
   doctor::Log log{frontend::describeVersion() + "\n"};
 
 private:
+  /// Returns false if no program can be built for the GPUs of the trials.
+  bool checkToolchain();
   std::optional<launch::Survey> survey(const launch::HostList &surveyed);
   /// Trains the tiny model, and returns its losses or none.
   std::vector<double> train(const std::string &name, Words flags);
@@ -142,10 +145,26 @@ void Doctor::checkInstallation() {
   log.conclude("losses", worst <= kTolerance ? "" : text, text);
 }
 
+bool Doctor::checkToolchain() {
+  if (!trials.selects("toolchain"))
+    return true;
+  codegen::BuildOptions build;
+  build.target = codegen::Target::cuda;
+  build.archs.clear();
+  for (int each : trials.architectures)
+    build.archs.push_back("sm_" + std::to_string(each));
+  std::string fault = toString(codegen::checkGpuArchs(build));
+  if (fault.empty())
+    fault = toString(codegen::buildInputs(build).takeError());
+  return log.conclude("toolchain", fault);
+}
+
 void Doctor::checkInFull() {
   // Ranks of the CPU target share the cores, and programs that are only built
   // need no device.
   trials.devices = INT64_MAX;
+  if (trials.last == Stage::programs && !checkToolchain())
+    return;
   if (trials.last != Stage::results)
     return runTrials(trials, log);
   std::optional<launch::Survey> here = survey({});
@@ -163,6 +182,7 @@ void Doctor::checkInFull() {
       trials.architectures.push_back(codegen::numberOfArch(name));
   }
   runTrials(trials, log);
+  tryScript(trials, log);
   timeSteps(trials, folder + "/machine.yaml", log);
 }
 
@@ -173,7 +193,7 @@ static std::string checkPattern(const std::string &pattern) {
   Words names;
   for (const doctor::Trial &trial : doctor::allTrials())
     names.push_back(trial.name.str());
-  llvm::append_values(names, "step", "unet");
+  llvm::append_values(names, "toolchain", "script", "step", "unet");
   if (llvm::any_of(names, [&](StringRef name) { return one.selects(name); }))
     return "";
   return "--only: '" + pattern + "' matches none of " + llvm::join(names, ", ");

@@ -2,6 +2,7 @@ partita_add_library(PartitaDoctor EXCEPTIONS
   GraphBuilder.cpp
   Log.cpp
   Models.cpp
+  ScriptTrial.cpp
   SlowKernels.cpp
   TimedSteps.cpp
   TrialRunner.cpp

@@ -139,9 +139,24 @@ Value GraphBuilder::linear(const std::string &name, const Value &x,
   return node("MatMul", {x, weight(name + ".weight", {from, to}, from)});
 }
 
-std::string GraphBuilder::finish(const Value &output, const Dims &dims) {
-  describe(*model->mutable_graph()->add_output(), output, dims,
+void GraphBuilder::write(const Value &name, const Value &next,
+                         const Dims &dims) {
+  describe(*model->mutable_graph()->add_output(), next, dims,
            TensorProto::FLOAT);
+  auto note = [&](const char *key, const std::string &json) {
+    onnx::StringStringEntryProto &entry = *model->add_metadata_props();
+    entry.set_key(key);
+    entry.set_value(json);
+  };
+  note("partita.writes", "{\"" + next + "\": \"" + name + "\"}");
+  note("partita.frozen", "[\"" + name + "\"]");
+}
+
+std::string GraphBuilder::finish(const Value &output, const Dims &dims) {
+  auto &outputs = *model->mutable_graph()->mutable_output();
+  describe(*outputs.Add(), output, dims, TensorProto::FLOAT);
+  // The loss takes the first output.
+  outputs.SwapElements(0, outputs.size() - 1);
   return model->SerializeAsString();
 }
 

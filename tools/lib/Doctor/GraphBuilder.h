@@ -51,6 +51,9 @@ public:
   Value reshape(const Value &x, const Dims &dims);
   Value linear(const std::string &name, const Value &x, int64_t from,
                int64_t to);
+  /// Makes `next` the value that the weight `name` has after each step, which
+  /// is then not trained. A model can have one such tensor.
+  void write(const Value &name, const Value &next, const Dims &dims);
 
   /// Returns the bytes of the model's file.
   std::string finish(const Value &output, const Dims &dims);

@@ -63,6 +63,12 @@ Outcome executePartita(Words words) {
   return execute(words);
 }
 
+Outcome executePython(const std::string &module, Words words) {
+  const char *python = std::getenv("PARTITA_PYTHON");
+  words.insert(words.begin(), {python ? python : "python3", "-m", module});
+  return execute(words);
+}
+
 std::string Log::add(const Outcome &outcome) {
   add(outcome.output);
   return outcome.fault;

@@ -25,6 +25,8 @@ struct Outcome {
 Outcome execute(const Words &command);
 /// Runs this executable with these words.
 Outcome executePartita(Words words);
+/// Runs a module in the Python of $PARTITA_PYTHON, or in python3.
+Outcome executePython(const std::string &module, Words words);
 
 /// Returns "" for a file that cannot be read.
 std::string contentOf(const std::string &path);

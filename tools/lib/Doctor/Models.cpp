@@ -246,6 +246,35 @@ std::string linearAttentionLayers() {
   return graph.finish(x, {kSamples, kTokens, kWidth});
 }
 
+std::string stepLayers() {
+  constexpr int64_t kFrames = 12, kWidth = 16, kStates = 7;
+  GraphBuilder graph;
+  Value x = graph.floatInput("frames", {kBatch, kFrames, kWidth});
+  graph.node(
+      "partita::Assume",
+      {graph.node("Less", {graph.node("Abs", {x}), graph.floats({1e3F}, {})})},
+      {{"message", "that the frames are bounded"}});
+  x = graph.node("Tanh", {graph.linear("first", x, kWidth, kWidth)});
+  Value center = graph.weight("center", {kWidth}, kWidth);
+  Value mean =
+      graph.node("ReduceMean", {x, graph.list({0, 1})}, {{"keepdims", 0}});
+  graph.write(center, graph.node("Mean", {center, mean}), {kWidth});
+  x = graph.linear("hidden", graph.node("Sub", {x, center}), kWidth, kWidth);
+  x = graph.linear("head", graph.node("Tanh", {x}), kWidth, kStates);
+  x = graph.node("partita::CtcAlpha",
+                 {graph.node("LogSoftmax", {x}),
+                  graph.integerInput("skips", {kBatch, kStates})});
+  // Paths have reached all states by the last frame, so none is infinite.
+  x = graph.node("Gather", {x, graph.integers({kFrames - 1}, {})},
+                 {{"axis", 1}});
+  // The costs are data, so that rounding cannot change the matching.
+  Value matched =
+      graph.node("partita::LinearAssignment",
+                 {graph.floatInput("costs", {kBatch, kStates, kStates})});
+  return graph.finish(graph.node("GatherElements", {x, matched}, {{"axis", 1}}),
+                      {kBatch, kStates});
+}
+
 /// Returns the mask that goes with the causal one, or no value.
 static Value maskOf(GraphBuilder &graph, const Decoder &sizes) {
   int64_t tokens = sizes.tokens;

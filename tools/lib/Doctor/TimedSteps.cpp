@@ -62,12 +62,10 @@ static TimedModel timed(const UNet &sizes) {
 static std::string timePyTorch(const TimedModel &model,
                                const std::string &device,
                                const std::string &precision, Log &log) {
-  const char *python = std::getenv("PARTITA_PYTHON");
-  Words command = {python ? python : "python3", "-m",
-                   "partita_torch.timed_step", device, precision};
-  llvm::append_range(command, model.twin);
-  command.push_back(std::to_string(kSteps));
-  Outcome outcome = execute(command);
+  Words words = {device, precision};
+  llvm::append_range(words, model.twin);
+  words.push_back(std::to_string(kSteps));
+  Outcome outcome = executePython("partita_torch.timed_step", words);
   log.add(outcome);
   Json result;
   if (!outcome.fault.empty() ||

@@ -56,6 +56,7 @@ llvm::ArrayRef<Trial> allTrials() {
       {"depthwise-16-bit", depthwiseLayers, kValues, kHalf, "conv-cudnn"},
       {"real-spectra", fourierLayers, kValues},
       {"sequence", sequenceLayers, kPlain},
+      {"user-step", stepLayers, "--loss mse --optimizer muon --eps 0.1"},
       {"attention-fp32", causal, kText, "", "attention-fp32"},
       {"attention-causal", causal, kText, kHalf, "attention-cudnn"},
       {"attention-matmuls", causal, kText, kHalf, "attention-matmuls",
