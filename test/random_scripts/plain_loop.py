@@ -19,16 +19,17 @@ def loop(script):
     elif f.data in ("dataset", "stream"):
         data = DataLoader(data, f.batch)
     history, done = {}, 0
-    for scheduler in filter(callable, script.schedulers):
-        _follow(script, scheduler, 0)
-
     for epoch in range(f.epochs):
         script.model.train()
         for name in "sampler", "dataset":
             if hasattr(part := getattr(data, name, None), "set_epoch"):
                 part.set_epoch(epoch)
+        if f.by_epoch:
+            _set_rates(script, epoch)
         losses = []
         for batch in data() if callable(data) else data:
+            if not f.by_epoch:
+                _set_rates(script, done)
             losses.append(_learn(script, batch, len(losses) + 1, done, epoch))
             if len(losses) < f.accumulation:
                 continue
@@ -38,7 +39,7 @@ def loop(script):
             )
             history[f"loss of step {done}"], losses = metrics["loss"], []
             if not f.by_epoch:
-                _schedule(script, done)
+                _step_schedulers(script)
             if f.callback_every and done % f.callback_every == 0:
                 script.on_step_end(script.model, metrics)
 
@@ -46,12 +47,13 @@ def loop(script):
             metrics["eval_loss"] = _evaluate(script)
             history[f"eval_loss after step {done}"] = metrics["eval_loss"]
         if f.scheduler == "ReduceLROnPlateau":
-            for scheduler in script.schedulers:
-                scheduler.step(metrics["eval_loss"])
+            _step_schedulers(script, metrics["eval_loss"])
         elif f.by_epoch:
-            _schedule(script, epoch + 1)
+            _step_schedulers(script)
         if f.on_epoch_end:
             script.on_epoch_end(script.model, metrics)
+    # The call leaves the rates that a further step would have.
+    _set_rates(script, f.epochs if f.by_epoch else done)
     return history
 
 
@@ -96,18 +98,18 @@ def _groups(script):
     return [group for each in script.optimizers for group in each.param_groups]
 
 
-def _schedule(script, count):
+def _set_rates(script, done):
+    """A function acts before a step or an epoch."""
+    for function in filter(callable, script.schedulers):
+        if (rate := function(done)) is not None:
+            for group in _groups(script):
+                group["lr"] = rate
+
+
+def _step_schedulers(script, *metric):
     for scheduler in script.schedulers:
-        if callable(scheduler):
-            _follow(script, scheduler, count)
-        else:
-            scheduler.step()
-
-
-def _follow(script, function, count):
-    if (rate := function(count)) is not None:
-        for group in _groups(script):
-            group["lr"] = rate
+        if not callable(scheduler):
+            scheduler.step(*metric)
 
 
 @torch.no_grad()

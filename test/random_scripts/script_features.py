@@ -168,8 +168,7 @@ def _network(f, dice):
     if f.accumulation > 1:
         # The loop would write once in a batch, and a program once in a step.
         f.closure = "" if f.writes else f.closure
-    if f.accumulation > 1 and f.wrapper != "accelerate":
-        # With batch=, the script asks for the statistics of the joined batch.
+        # The call warns that it takes the statistics of the joined batch.
         f.weights = tuple(x for x in f.weights if x != "aside")
         f.norm = "frozen_batch" if f.norm == "batch" else f.norm
     # The statistics of fewer samples are ill conditioned.
@@ -245,11 +244,12 @@ def _callbacks(f, dice):
 
 
 def _possible_changes(f):
-    changes = ["weights", "weights", "buffer", "attribute", "requires_grad"]
+    changes = ["weights", "weights", "buffer", "attribute"]
     if f.form != "loss_name":
         changes.append("variable")
-    if not f.by_name:
-        changes += ["lr", "lr", "weight_decay"]
+    if f.scheduler != "ReduceLROnPlateau":
+        changes.append("requires_grad")
+        changes += [] if f.by_name else ["lr", "lr", "weight_decay"]
     # Within an epoch, it depends on the loader how far it has read ahead.
     reads_on_demand = f.data in ("dataset", "loader") and not f.wrapper
     if f.change_at[0] == "epoch" or reads_on_demand:
