@@ -13,6 +13,7 @@
 #include "tools/lib/Frontend/ThisHost.h"
 #include "tools/lib/Launch/Survey.h"
 #include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/JSON.h"
 
 namespace partita::driver {
 
@@ -166,9 +167,22 @@ void describe(const cost::Machine &machine) {
   os << '\n';
 }
 
+llvm::json::Value asJson(const launch::DetectedHost &host) {
+  llvm::json::Array gpus;
+  for (const launch::Gpu &gpu : host.facts.gpus)
+    gpus.push_back(llvm::json::Object{{"name", llvm::json::fixUTF8(gpu.name)},
+                                      {"compute_capability", gpu.capability},
+                                      {"memory", gpu.totalBytes},
+                                      {"free_memory", gpu.freeBytes}});
+  return llvm::json::Object{{"name", llvm::json::fixUTF8(host.name)},
+                            {"cores", host.facts.cores},
+                            {"memory", host.facts.memoryBytes},
+                            {"gpus", std::move(gpus)}};
+}
+
 int printDetected(const launch::HostList &hosts,
                   const launch::RemoteOptions &remote,
-                  const std::string &target) {
+                  const std::string &target, bool printsJson) {
   llvm::Expected<launch::Survey> survey = launch::surveyHosts(
       hosts, remote,
       target.empty() ? std::nullopt : std::optional(target == "cuda"),
@@ -177,7 +191,13 @@ int printDetected(const launch::HostList &hosts,
     return fail(toString(survey.takeError()));
   for (const std::string &note : survey->notes)
     llvm::errs() << "partita: note: " << note << '\n';
-  llvm::outs() << survey->machineFile;
+  if (!printsJson) {
+    llvm::outs() << survey->machineFile;
+    return kSuccess;
+  }
+  llvm::json::Array found(llvm::map_range(survey->hosts, asJson));
+  llvm::outs() << llvm::formatv("{0:1}\n", llvm::json::Value(llvm::json::Object{
+                                               {"hosts", std::move(found)}}));
   return kSuccess;
 }
 
@@ -199,6 +219,11 @@ int runMachines(const Words &words) {
               "print a machine file with the GPUs or else the cores of the "
               "hosts, and the measured links between them",
               detects);
+  bool printsJson = false;
+  line.toggle("--json",
+              "with --detect: print the cores, memory and GPUs of each host as "
+              "JSON instead",
+              printsJson);
   std::string target;
   line.choice("--target", {"cpu", "cuda"},
               "the devices to detect (default: cuda if all hosts have GPUs)",
@@ -218,8 +243,10 @@ int runMachines(const Words &words) {
                            "a file nor --this-host");
   if (!detects && !(hosts.empty() && target.empty()))
     return line.usageError("--hosts and --target belong to --detect");
+  if (!detects && printsJson)
+    return line.usageError("--json belongs to --detect");
   if (detects)
-    return printDetected(hosts, remote, target);
+    return printDetected(hosts, remote, target, printsJson);
   if (isThisHost && !line.operands.empty())
     return line.usageError("--this-host writes a machine file and reads none");
   if (isThisHost) {

@@ -9,7 +9,6 @@
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Cluster.h"
-#include "tools/lib/Launch/DetectedMachine.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
 #include <filesystem>
@@ -31,7 +30,7 @@ static Survey describe(std::vector<DetectedHost> hosts, const Network &network,
     devices += host.ranks;
   }
   DetectedMachine machine(hosts, network, hasGpus);
-  return {machine.text, machine.notes, hasGpus, devices};
+  return {machine.text, machine.notes, hasGpus, devices, hosts};
 }
 
 /// Calls `visit` with a temporary run directory, and returns what it throws.

@@ -8,6 +8,7 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_SURVEY_H
 #define PARTITA_TOOLS_LIB_LAUNCH_SURVEY_H
 
+#include "tools/lib/Launch/DetectedMachine.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/Error.h"
 
@@ -20,6 +21,7 @@ struct Survey {
   /// True if the devices of the file are GPUs.
   bool hasGpus = false;
   int64_t devices = 0;
+  std::vector<DetectedHost> hosts;
 };
 
 /// Describes `hosts`, or this host if there are none. A host without a number
