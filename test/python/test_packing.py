@@ -14,6 +14,7 @@ import safetensors.torch
 import torch
 import transformers as hf
 from partita_torch import InputError, export
+from partita_torch.errors import NotPackable
 from partita_torch.cli import main
 from partita_torch.exporting.libraries.packed_model import packed
 from partita_torch.text.packed_rows import best_fit, packed_rows
@@ -180,7 +181,7 @@ def test_other_tasks_are_refused(capsys):
 )
 def test_other_mixers_are_refused(kind, settings, reason):
     module = build_module(kind, "CausalLM", settings)
-    with pytest.raises(InputError, match=reason), packed(module, 2, LENGTH):
+    with pytest.raises(NotPackable, match=reason), packed(module, 2, LENGTH):
         pass
 
 

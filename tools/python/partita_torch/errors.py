@@ -11,6 +11,10 @@ class RehearsalError(InputError):
     """The compiled step differs from PyTorch's, as several lines explain."""
 
 
+class NotPackable(InputError):
+    """The model or its task cannot take packed rows."""
+
+
 def summary(error: BaseException) -> str:
     """The first line of a library's error, which may run to pages."""
     return str(error).strip().partition("\n")[0] or type(error).__name__

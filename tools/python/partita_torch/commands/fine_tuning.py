@@ -14,11 +14,12 @@ from typing import Any, NoReturn
 import numpy as np
 
 from .. import driver
-from ..errors import InputError
+from ..errors import InputError, NotPackable
 from ..models import pretrained
+from ..targets import gpu_options
 from ..text.data_folder import list_images
 from . import own_data, preparation, train_request
-from .project import NotPackable, Project, is_prepared
+from .project import Project, is_prepared
 from .train_request import TrainRequest
 
 _PACKED_LENGTH, _PADDED_LENGTH = 1024, 128
@@ -27,17 +28,6 @@ _BESIDE_IMAGES = 256
 _BATCH = 8
 # These are TRL's rates, and for adapters the usual ten times as much.
 _RATES = {"sft": (2e-5, 2e-4), "dpo": (1e-6, 1e-5)}
-_FIRST_WITH_BF16 = 80
-# With one of these, the user has chosen the ranks.
-_PLACEMENTS = (
-    "ranks",
-    "grid",
-    "hosts",
-    "machine",
-    "plan",
-    "pipeline",
-    "servers",
-)
 
 
 def run(argv: Sequence[str]) -> NoReturn:
@@ -50,7 +40,8 @@ def run(argv: Sequence[str]) -> NoReturn:
         )
         # Options such as --beta1 are checked against the default optimizer.
         usual = {} if "optimizer" in given else {"optimizer": "adamw"}
-        devices = _devices(given)
+        gpus = [] if given.get("target") == "cpu" else driver.detect_gpus(given)
+        devices = gpu_options(given, gpus)
         driver.check_words(
             ["--data=.", *held_out, *request.words], options | usual | devices
         )
@@ -115,22 +106,6 @@ def _check_step(
         loss, batch = options.get("loss", ""), int(options["batch"])
         cache = options.get("cache_dir")
         print(rehearse_pretrained(own, model, data, loss, batch, cache))
-
-
-def _devices(given: Mapping[str, Any]) -> dict[str, Any]:
-    """All GPUs that are there, in the best precision that all of them have."""
-    if given.get("target") == "cpu":
-        return {}
-    gpus = driver.detect_gpus(given)
-    if not gpus:
-        return {} if "target" in given else {"target": "cpu"}
-    chosen: dict[str, Any] = {
-        "target": "cuda",
-        "precision": "bf16" if min(gpus) >= _FIRST_WITH_BF16 else "fp16",
-    }
-    if not given.keys() & _PLACEMENTS:
-        chosen["ranks"] = len(gpus)
-    return {key: each for key, each in chosen.items() if key not in given}
 
 
 def _complete(request: TrainRequest, has_data: bool) -> dict[str, Any]:

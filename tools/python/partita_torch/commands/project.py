@@ -48,10 +48,6 @@ def is_prepared(files: Sequence[Path]) -> bool:
     )
 
 
-class NotPackable(InputError):
-    """The model cannot be exported for packed rows."""
-
-
 class Project:
     """Makes the inputs of `partita train`, or finds them made."""
 
@@ -172,12 +168,7 @@ class Project:
 
         def make(folder: Path) -> dict[str, Any]:
             flags.output = folder / f"{self._name}.onnx"
-            try:
-                words = preparation.export_model(flags).split()
-            except InputError as error:
-                raise (
-                    NotPackable(error) if "pack" in str(error) else error
-                ) from None
+            words = preparation.export_model(flags).split()
             keys = (each.lstrip("-").replace("-", "_") for each in words[::2])
             return dict(zip(keys, words[1::2], strict=True))
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from ..errors import InputError
+from ..errors import NotPackable
 from .labels import IGNORE_INDEX
 from .preferences import PAIRS, sides_of
 from .rows import Row
@@ -29,7 +29,7 @@ _Integers = npt.NDArray[np.int64]
 def require_packable(task: str | None) -> None:
     """Refuses a task that does not have one label for each input token."""
     if task and task not in _TASKS:
-        raise InputError(
+        raise NotPackable(
             f"--pack-samples is for the tasks {', '.join(_TASKS)}, which have "
             f"a label for each input token, and the task is {task}; drop the "
             "flag, or pass another --task"

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import torch
 from transformers.masking_utils import ALL_MASK_ATTENTION_FUNCTIONS
 
-from ...errors import InputError, summary
+from ...errors import InputError, NotPackable, summary
 from .recurrences import fused_recurrences, has_replacements, restarting_at
 from .stand_ins import run_with_stand_ins
 
@@ -44,7 +44,7 @@ def packed(
     """Lets `module` take packed rows, and yields an example of its inputs.
 
     Raises:
-        InputError: A sample's result would depend on what else is in its row.
+        NotPackable: A sample's result would depend on what else is in its row.
     """
     with fused_recurrences(module), contextlib.ExitStack() as undo:
         if obstacle := _obstacle(module, length):
@@ -71,8 +71,8 @@ def packed(
         yield {name: value.repeat(batch, 1) for name, value in row.items()}
 
 
-def _refusal(module: Any, reason: str) -> InputError:
-    return InputError(
+def _refusal(module: Any, reason: str) -> NotPackable:
+    return NotPackable(
         f"--pack-samples cannot keep samples apart in {type(module).__name__}: "
         f"{reason}; drop the flag from export and tokenize"
     )
