@@ -6,6 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeCheckpoint
+  Amendment.cpp
   BlockMap.cpp
   Chunks.cpp
   HostState.cpp

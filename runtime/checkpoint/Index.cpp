@@ -95,9 +95,9 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
                        {"bad_evaluations", plateau.badEvaluations},
                        {"cooldown", plateau.cooldown},
                        {"reductions", plateau.reductions}};
-  if (state.owesEvaluation || state.owesEpochEnd)
+  if (state.owesEvaluation || state.owesInspection)
     root["owes"] = {{"evaluation", state.owesEvaluation},
-                    {"epoch_end", state.owesEpochEnd}};
+                    {"epoch_end", state.owesInspection}};
   if (!state.drawn.empty())
     root["own_data"] = {{"epoch", state.samplesOfEpoch},
                         {"drawn", state.drawn}};
@@ -198,7 +198,7 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
         count(plateau, "cooldown"), count(plateau, "reductions")};
   const Json &owed = memberOf(root, "owes");
   index.state.owesEvaluation = memberOf(owed, "evaluation") == true;
-  index.state.owesEpochEnd = memberOf(owed, "epoch_end") == true;
+  index.state.owesInspection = memberOf(owed, "epoch_end") == true;
   for (const auto &each : memberOf(root, "engines").items())
     index.state.engines[each.key()] = int(std::min<std::int64_t>(
         count(root["engines"], each.key().c_str()), kMostEngineChoices - 1));

@@ -71,9 +71,9 @@ struct RunState {
   /// "PLATFORM: CALL"; see `engineChoices`.
   std::map<std::string, int> engines = {};
   PlateauState plateau = {};
-  /// These are true from the end of a step until its evaluation, and its call
-  /// of --callback epoch, are done. A resumed run makes up for them.
-  bool owesEvaluation = false, owesEpochEnd = false;
+  /// These are true from the end of a step until its evaluation is done, and
+  /// until the caller has seen its state. A resumed run makes up for them.
+  bool owesEvaluation = false, owesInspection = false;
   /// Under --own-data, so many samples have been read of each site's, by their
   /// digest.
   std::map<std::string, std::int64_t> drawn = {};

@@ -11,6 +11,8 @@
 
 #include <algorithm>
 #include <cinttypes>
+#include <cstdio>
+#include <fcntl.h>
 #include <filesystem>
 
 using namespace partita;
@@ -129,19 +131,40 @@ static void syncCheckpoint(const std::string &folder,
   syncFolder(folder);
 }
 
+void CheckpointStore::stage(CheckpointIndex &index,
+                            const TensorWriter &writeTensors) const {
+  makeFolder(scratch());
+  writeTensors(scratch(), index);
+  for (const std::string &name : index.tensorFiles())
+    if (index.files[name].hash.empty())
+      index.files[name] = checksumOfFile(joinPath(scratch(), name));
+  writeFile(joinPath(scratch(), kIndexFile), dumpCheckpointIndex(index),
+            /*syncs=*/false);
+}
+
+void CheckpointStore::replace(CheckpointIndex index,
+                              const TensorWriter &writeTensors) {
+  std::string target = pathOf(index.state.step), old = target + ".replaced";
+  stage(index, writeTensors);
+  syncCheckpoint(scratch(), index);
+  // Network file systems cannot exchange two directories at once.
+  if (renameat2(AT_FDCWD, scratch().c_str(), AT_FDCWD, target.c_str(),
+                RENAME_EXCHANGE) != 0) {
+    renameFolder(target, old);
+    renameFolder(scratch(), target);
+    renameFolder(old, scratch());
+  }
+  syncFolder(path);
+  clearScratch();
+}
+
 void CheckpointStore::add(CheckpointIndex index, bool isUrgent,
                           const TensorWriter &writeTensors) {
   std::string target = pathOf(index.state.step);
   if (fileExists(target))
     return;
   try {
-    makeFolder(scratch());
-    writeTensors(scratch(), index);
-    for (const std::string &name : index.tensorFiles())
-      if (index.files[name].hash.empty())
-        index.files[name] = checksumOfFile(joinPath(scratch(), name));
-    writeFile(joinPath(scratch(), kIndexFile), dumpCheckpointIndex(index),
-              /*syncs=*/false);
+    stage(index, writeTensors);
     if (!isUrgent)
       syncCheckpoint(scratch(), index);
     renameFolder(scratch(), target);

@@ -63,9 +63,14 @@ public:
   void add(CheckpointIndex index, bool isUrgent,
            const TensorWriter &writeTensors);
 
+  /// Writes another checkpoint in place of the one of the same step.
+  void replace(CheckpointIndex index, const TensorWriter &writeTensors);
+
   std::string pathOf(std::int64_t step) const;
 
 private:
+  /// Writes a whole checkpoint into the scratch directory.
+  void stage(CheckpointIndex &index, const TensorWriter &writeTensors) const;
   /// Where checkpoints are incomplete, coming or going.
   std::string scratch() const;
   void clearScratch() const;

@@ -8,6 +8,7 @@
 #include "checkpoint/TensorFiles.h"
 
 #include "base/Averages.h"
+#include "checkpoint/Amendment.h"
 #include "io/Encoding.h"
 
 #include <algorithm>
@@ -100,6 +101,7 @@ CheckpointReader::CheckpointReader(const Program &program,
       converter(program, joinPath(checkpoint.path, kOptimizerFile)) {
   std::set<std::string> conversions;
   std::vector<std::string> faults;
+  bool isAmended = !optimizer->metadata(kAmendedNote).empty();
   if (formulaOf(checkpoint.index.optimizer) !=
       formulaOf(program.hyper.optimizer))
     faults.push_back("its optimizer is " + checkpoint.index.optimizer +
@@ -116,7 +118,7 @@ CheckpointReader::CheckpointReader(const Program &program,
       value = parameters->find(averagedBy(program, *variable));
     // Only fp16 programs have the scalars of loss scaling, and released
     // programs saved no buffers.
-    bool isOptional = (isOptimizers && tensor.dims.empty()) ||
+    bool isOptional = (isOptimizers && (tensor.dims.empty() || isAmended)) ||
                       variable->role == Role::buffer ||
                       parameters->omitted(*variable) != nullptr;
     const Dims &dims = savedDims(program, tensor);

@@ -10,12 +10,12 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
   BestMetric.cpp
   BucketMembers.cpp
+  CallerInspection.cpp
   CallerLink.cpp
   CheckpointLoading.cpp
   Checkpointing.cpp
   CodedMean.cpp
   DilocoSync.cpp
-  EpochEnd.cpp
   Evaluation.cpp
   ExpertLoad.cpp
   ForwardBatches.cpp

@@ -116,8 +116,8 @@ void notify(const Callbacks &callbacks, Hook hook, Arguments &&...arguments) {
 
 // Each of these callbacks is defined in the file of its name.
 std::unique_ptr<Callback> makeBalance(RankContext &run);
+std::unique_ptr<Callback> makeCallerInspection(RankContext &run);
 std::unique_ptr<Callback> makeCheckpointing(RankContext &run);
-std::unique_ptr<Callback> makeEpochEnd(RankContext &run);
 std::unique_ptr<Callback> makeEvaluation(RankContext &run);
 std::unique_ptr<Callback> makeExpertLoad(RankContext &run);
 std::unique_ptr<Callback> makeGradientInspection(RankContext &run);

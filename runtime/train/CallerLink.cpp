@@ -7,7 +7,9 @@
 
 #include "train/CallerLink.h"
 
+#include "base/Averages.h"
 #include "io/Json.h"
+#include "train/Outputs.h"
 
 #include <nlohmann/json.hpp>
 
@@ -16,6 +18,19 @@
 #include <thread>
 
 using namespace partita;
+
+/// A request has the counters of the run as the index of a checkpoint has them.
+static std::string describeRequest(const RankContext &run, const char *event) {
+  CheckpointIndex counters;
+  counters.state = run.state;
+  Json index = Json::parse(dumpCheckpointIndex(counters)),
+       request = {{"event", event}};
+  for (const char *key : {"step", "updates", "epoch", "plateau"})
+    if (index.contains(key))
+      request[key] = index[key];
+  request["averaged"] = hasAverages(run.program) || bool(run.program.gossip);
+  return dumpJson(request);
+}
 
 CallerMetrics partita::askCaller(RankContext &run, const char *event) {
   // The reply to a job that has died must not be taken for this one's.
@@ -26,7 +41,7 @@ CallerMetrics partita::askCaller(RankContext &run, const char *event) {
               text;
   if (run.isFirst()) {
     std::fflush(stdout);
-    writeFile(request, dumpJson({{"event", event}, {"step", run.state.step}}));
+    writeFile(request, describeRequest(run, event));
   }
   while (text.empty() && !run.signal) {
     run.waitFor(Activity::files, [&] {
@@ -50,6 +65,8 @@ CallerMetrics partita::askCaller(RankContext &run, const char *event) {
   if (answer.contains("error"))
     throw CallerError("the callback has failed: " +
                       stringOrEmpty(answer["error"]));
+  if (memberOf(answer, "pause") == true)
+    throw CallerError(kPausedMessage);
   CallerMetrics metrics;
   for (const auto &[name, value] : memberOf(answer, "metrics").items())
     metrics.emplace_back(name, value.is_number() ? value.get<double>() : NAN);

@@ -21,7 +21,8 @@ namespace partita {
 
 using CallerMetrics = std::vector<std::pair<std::string, double>>;
 
-/// The caller has answered with an error. All ranks throw this.
+/// The caller has answered with an error, or asks for a pause. All ranks throw
+/// this.
 class CallerError : public AgreedError {
 public:
   using AgreedError::AgreedError;

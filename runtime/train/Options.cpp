@@ -80,6 +80,20 @@ static bool setCheckpointInterval(const std::string &text, Options &o) {
   return seconds > 0;
 }
 
+static bool setCallbacks(const std::string &text, Options &o) {
+  const std::map<std::string, bool *> switches = {
+      {"metrics", &o.asksForMetrics},
+      {"epoch", &o.asksAfterEpochs},
+      {"optimizer", &o.showsOptimizer}};
+  std::istringstream words(text + ',');
+  for (std::string word; std::getline(words, word, ',');) {
+    if (switches.count(word) == 0)
+      return false;
+    *switches.at(word) = true;
+  }
+  return true;
+}
+
 double Options::secondsBetweenCheckpoints(double cost) const {
   // Checkpoints may take 5 % of a run. Half of that is left for the copy that
   // partita train makes when rank 0 is on another host.
@@ -233,17 +247,19 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       "--predict", "OUT",
       "write the model's outputs: OUT.npy, or a directory with one file each",
       o.predict, Path::outputFile);
-  line.option("--callback", "metrics,epoch",
-              "wait for another process to score the predictions of each "
-              "evaluation, or to see the weights of each epoch",
-              [&o](const std::string &given) {
-                o.asksForMetrics |= given != "epoch";
-                o.asksAfterEpochs |= given != "metrics";
-                return given == "metrics" || given == "epoch" ||
-                               given == "metrics,epoch"
-                           ? ""
-                           : "metrics, epoch or metrics,epoch";
-              });
+  line.option(
+      "--callback", "metrics,epoch,optimizer",
+      "wait for another process to score the predictions of each "
+      "evaluation, or to see the weights of each epoch, perhaps with "
+      "the optimizer's state",
+      [&o](const std::string &given) {
+        return setCallbacks(given, o)
+                   ? ""
+                   : "some of metrics, epoch and optimizer, with commas";
+      });
+  line.integer("--callback-every", "N",
+               "let that process see the weights every N steps",
+               o.callbackEvery, 1);
   line.text("--callback-dir", "DIR", "where that process finds its requests",
             o.callbackFolder, Path::outputDirectory);
   line.text("--save", "DIR",
@@ -375,9 +391,12 @@ void partita::checkOptions(const Options &options) {
       !options.evaluatesRegularly())
     throw UsageError("--lr-schedule plateau needs evaluations, expected "
                      "--eval-every N or --eval-every epoch");
-  if ((options.asksForMetrics || options.asksAfterEpochs) ==
+  if ((options.asksForMetrics || options.showsState()) ==
       options.callbackFolder.empty())
     throw UsageError("--callback and --callback-dir need each other");
+  if (options.showsOptimizer && !options.showsState())
+    throw UsageError("--callback optimizer goes with the weights, expected "
+                     "--callback epoch,optimizer or --callback-every N");
   if (options.asksForMetrics && !options.evaluates())
     throw UsageError("--callback metrics needs an evaluation, expected --eval "
                      "or --eval-every N");

@@ -84,7 +84,9 @@ struct Options {
 
   /// The run asks its caller through this directory; see CallerLink.h.
   std::string callbackFolder;
-  bool asksForMetrics = false, asksAfterEpochs = false;
+  bool asksForMetrics = false, asksAfterEpochs = false, showsOptimizer = false;
+  std::int64_t callbackEvery = 0;
+  bool showsState() const { return asksAfterEpochs || callbackEvery > 0; }
 
   std::string weights, optimizerState;
   std::string save;

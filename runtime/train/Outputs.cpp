@@ -102,7 +102,8 @@ void partita::writeStatus(const Options &options, int exitCode,
                           const std::map<std::string, std::string> &findings) {
   if (options.status.empty())
     return;
-  const char *outcome = exitCode == 0    ? "finished"
+  const char *outcome = isPause(message) ? "paused"
+                        : exitCode == 0  ? "finished"
                         : exitCode > 128 ? "stopped"
                                          : "failed";
   Json status = {{"outcome", outcome}, {"step", step}, {"message", message}};

@@ -18,6 +18,13 @@
 
 namespace partita {
 
+/// A run that its caller pauses saves and ends as after an error. The message
+/// of that error begins with this.
+inline constexpr char kPausedMessage[] = "the callback has paused the run";
+inline bool isPause(const std::string &message) {
+  return message.rfind(kPausedMessage, 0) == 0;
+}
+
 /// Creates the output directories and tries whether each output can be written.
 void checkOutputs(const Options &options, const Program &program);
 /// The same for the path of one option.

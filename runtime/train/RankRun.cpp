@@ -23,7 +23,7 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   for (auto make :
        {makeLogitsCheck, makeGradientInspection, makeMixing, makeBalance,
         makeTraceFile, makeReplicaChecks, makeExpertLoad, makeEvaluation,
-        makeLogging, makeEpochEnd, makeReference, makeCheckpointing})
+        makeLogging, makeCallerInspection, makeReference, makeCheckpointing})
     callbacks.push_back(make(run));
   return callbacks;
 }

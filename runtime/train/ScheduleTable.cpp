@@ -130,7 +130,10 @@ void ScheduleTable::readRow(const std::vector<std::string> &cells) {
     double value = numberInCell(cells[i]);
     bool isFraction =
         name.rfind("momentum", 0) == 0 || name.rfind("beta", 0) == 0;
-    if (!std::isfinite(value) || value < 0 || (isFraction && value >= 1))
+    // A group that joins a run later has had fewer updates than the run.
+    bool isSigned = name.rfind("prior_updates", 0) == 0;
+    if (!std::isfinite(value) || (value < 0 && !isSigned) ||
+        (isFraction && value >= 1))
       throw Error("found '" + cells[i].substr(0, 80) + "' for " + name +
                   ", expected a number not below 0" +
                   (isFraction ? ", and below 1" : ""));

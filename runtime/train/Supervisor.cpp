@@ -10,6 +10,7 @@
 #include "base/HostShare.h"
 #include "text/Quantity.h"
 
+#include "train/Outputs.h"
 #include "train/Vote.h"
 
 #include <future>
@@ -20,6 +21,8 @@ using namespace partita;
 
 void Supervisor::print(int rank, const std::string &message) const {
   std::fflush(stdout);
+  if (isPause(message))
+    return;
   std::string who = rank < 0 || job.program.ranks() == 1
                         ? ""
                         : job.program.nameOf(rank) + ": ";
@@ -38,7 +41,8 @@ int Supervisor::conclude(bool isFirst) const {
   // mpirun would blame this site, and the launcher misses the status anyway.
   if (hasLostSites)
     return 0;
-  int code = failure.raised() ? 1 : signal ? 128 + signal : 0;
+  bool hasFailed = failure.raised() && !isPause(failure.message());
+  int code = hasFailed ? 1 : signal ? 128 + signal : 0;
   if (isFirst && !halted)
     writeStatus(job.options, code, stepsDone, failure.message(), job.findings);
   return code;

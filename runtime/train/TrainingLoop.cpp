@@ -80,7 +80,7 @@ void partita::runTrainingLoop(RankContext &run, const Callbacks &callbacks) {
 void TrainingLoop::train() {
   notify(callbacks, &Callback::onTrainBegin);
   stopAllRanks();
-  if (state.owesEvaluation || state.owesEpochEnd) {
+  if (state.owesEvaluation || state.owesInspection) {
     StepControl owed;
     owed.evaluates = state.owesEvaluation && options.evaluates();
     pause(owed);

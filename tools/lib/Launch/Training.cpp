@@ -9,6 +9,7 @@
 #include "dialects/Partita/PartitaDialect.h"
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
+#include "runtime/checkpoint/Amendment.h"
 #include "runtime/checkpoint/Rescue.h"
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
@@ -34,6 +35,9 @@ namespace fs = std::filesystem;
 using Path = CommandLine::Path;
 
 namespace {
+
+/// The exit code of a run that the process of --callback has paused.
+constexpr int kPaused = 3;
 
 /// The user's cache, or one in the run where there is no writable home.
 std::string defaultCache(const RunDirectory &run) {
@@ -346,6 +350,8 @@ int Supervisor::runWithRestarts() {
   for (bool isFirst = true;; isFirst = false) {
     Placement placement = planAndCompile();
     if (isFirst) {
+      if (!training.amendment.empty())
+        amendCheckpoint(pathOf("--checkpoint"), training.amendment);
       initialCheckpoints = listCheckpoints(pathOf("--checkpoint"));
       // With no config to lose, even a launcher that is killed at once leaves
       // one.
@@ -361,7 +367,8 @@ int Supervisor::runWithRestarts() {
         ending.hasProgressed)
       restarts = 0;
     Status status(pathOf("--status"));
-    if (status.outcome == "finished" || start.hasBegun())
+    if (status.outcome == "finished" || status.outcome == "paused" ||
+        start.hasBegun())
       acceptStart();
     if (status.hasRightKernels)
       cache.markChecked(installed, machine->gpuKinds);
@@ -369,6 +376,8 @@ int Supervisor::runWithRestarts() {
       return kSuccess;
     if (int signal = SignalWatch::pending())
       return status.outcome == "failed" ? kFailure : 128 + signal;
+    if (status.outcome == "paused")
+      return kPaused;
     // --resume DIR holds only until this run has a checkpoint of its own.
     if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints) {
       flags.set({"--resume", "auto"});
@@ -412,7 +421,7 @@ void Supervisor::compareWithPrediction(const std::string &metrics) const {
 
 int Supervisor::run() {
   int code = runWithRestarts();
-  if (!start.isAccepted())
+  if (!start.isAccepted() || code == kPaused)
     return code;
   std::optional<SavedWeights> result = findResult(training.runDirectory);
   bool isComplete =
@@ -461,6 +470,8 @@ std::string Training::complete(const std::string &modelName) {
     return "--own-data needs replicas; give --sync diloco";
   if (!preparation.empty() && hosts.empty())
     return "--prepare runs on the hosts of --hosts, which is not given";
+  if (!amendment.empty() && beginsAnew)
+    return "--amend continues a run; leave out --restart";
   expectSteps(programFlags, pipeline);
   orElse(runDirectory, modelName + ".run");
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };

@@ -88,6 +88,8 @@ public:
   bool adapts = true;
   /// If set, DiLoCo has a job for each site.
   bool relays = true;
+  /// This directory has tensors for the checkpoint; see Amendment.h.
+  std::string amendment;
   /// Each host runs this shell command before its inputs are looked for.
   std::string preparation;
   /// --speeds gives these times of an earlier run's ranks.
