@@ -75,7 +75,7 @@ def test_mixup_with_a_short_last_batch_resumes_bitwise(capsys):
     assert losses_of(call(whole, loader, epochs=3, **options)) == pytest.approx(
         expected, rel=1e-4
     )
-    assert "short last batch is filled up" in capsys.readouterr().out
+    assert "short last batch, so that is filled up" in capsys.readouterr().out
     call(resumed, loader, steps=4, run_dir="run", **options)
     call(resumed, loader, epochs=3, run_dir="run", workers=1, **options)
     expect_state(resumed, whole, tolerance=0)
@@ -150,18 +150,61 @@ def test_a_longer_batch_ends_the_run_and_a_larger_limit_resumes_it(capsys):
     said = capsys.readouterr().out
     assert (
         "this is 40% of a step" in said
-        and "padding leaves the loss as it is" in said
+        and "padding   leaves the loss as it is" in said
     )
     assert result["run_dir"] == "Layers.run"
     assert losses_of(result) == pytest.approx(expected, rel=1e-4)
 
-    with pytest.raises(InputError, match="padding a batch changes its loss"):
-        call(
-            ours,
-            loader,
-            step=lambda m, b: m(b["x"]).square().mean(),
-            rehearse=True,
-        )
+
+def test_padding_is_tested_for_each_loader_without_a_rehearsal():
+    def step(module, batch):
+        scores = module(batch["x"])
+        own = F.cross_entropy(scores.mT, batch["labels"])
+        return own if module.training else scores.square().mean()
+
+    module = Layers(a=nn.Embedding(10, 4))
+    loader = DataLoader(texts(2, 3, 4, 2), 2, collate_fn=padding_collator())
+    with pytest.raises(InputError, match="changes its loss .* in the DataLoader"):
+        call(module, loader, step=lambda m, b: m(b["x"]).square().mean())
+    with pytest.raises(InputError, match="changes its loss .* in eval_data"):
+        call(module, loader, step=step, eval_data=loader)
+
+
+def test_only_what_is_padded_or_named_is_padded():
+    def images(*sizes, collate=default_collate):
+        rows = [torch.randn(1, n, n) for n in sizes for _ in range(2)]
+        return DataLoader(rows, 2, collate_fn=collate)
+
+    def resize(rows):
+        size = max(each.shape[-1] for each in rows)
+        return torch.cat([F.interpolate(x[None], size) for x in rows])
+
+    def opened(training, evaluation=None, **named):
+        return open_data(training, evaluation, {}, Wishes(None, named or None, None))
+
+    for loaders, message in (
+        ([images(4, 6)], r"dataset has rows of \[1, 6, 6\]"),
+        ([images(4, 6, collate=resize)], "does not pad them"),
+        ([images(6), images(4)], r"eval_data has rows of \[1, 4, 4\]"),
+    ):
+        with pytest.raises(InputError, match=message):
+            opened(*loaders)
+    single = DataLoader([{"x": x} for x in texts(2, 5)])
+    assert opened(single, x=7).padding == {("x",): ((5,), 7, False)}
+
+
+def test_a_short_last_batch_always_gets_its_note():
+    data = pairs(6)
+    batches = [default_collate(data[:4]), default_collate(data[4:])]
+    for loader, is_short in (
+        (DataLoader(data, 4), True),
+        (DataLoader(data, 4, drop_last=True), False),
+        (DataLoader(data, batch_sampler=[[0, 1], [2]]), True),
+        (DataLoader(data, batch_sampler=[[0, 1], [2, 3]]), False),
+        (DataLoader(batches, None), True),
+        (DataLoader(batches[:1], None), False),
+    ):
+        assert len(rows_of(loader).notes()) == is_short
 
 
 def test_padding_follows_the_collator():
@@ -196,7 +239,7 @@ def test_padding_follows_the_collator():
     dropping = DataLoader(texts(2, 3, 8), 2, collate_fn=shifted, drop_last=True)
     assert padding_of(dropping)[0][0] == (8,)
     single = DataLoader([{"x": x, "labels": x} for x in rows])
-    assert padding_of(single) == {
+    assert padding_of(single, 6) == {
         "x": ((6,), 0, False),
         "labels": ((6,), -100, False),
     }

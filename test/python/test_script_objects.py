@@ -11,7 +11,6 @@ import pytest
 import timm.scheduler
 import torch
 from partita_torch import InputError
-from partita_torch.training import optimizers
 from steps import (
     Layers,
     Sum,
@@ -21,7 +20,7 @@ from steps import (
     squared_error,
     train,
 )
-from torch import nn, optim
+from torch import optim
 from torch.nn import functional as F
 from torch.optim import lr_scheduler
 from torch.utils.data import DataLoader, default_collate
@@ -232,30 +231,6 @@ def test_callbacks_lose_nothing_and_schedules_share_a_program(capsys):
     assert result["step"] == 12 and result["eval_accuracy"] == 0.2
     expect_state(ours["module"], seen[1])
 
-    options |= dict(
-        compute_metrics=None, on_epoch_end=lambda m, _: nn.init.zeros_(m.a.bias)
-    )
-    with pytest.raises(
-        InputError, match="on_epoch_end has changed the parameters"
-    ):
-        call(**make(lambda _: None), **options)
-
-
-def test_the_rehearsal_finds_a_wrong_translation(monkeypatch):
-    monkeypatch.setattr(optimizers, "_PLACEHOLDERS", {"momentum": 0.9})
-    wrong = optimizers._Kind(
-        "momentum nesterov", lambda _: {"optimizer": "sgd"}, ""
-    )
-    monkeypatch.setitem(optimizers._KINDS, "SGD", wrong)
-    module = Layers()
-    with pytest.raises(InputError, match="steps of SGD differ from PyTorch's"):
-        call(
-            module,
-            pairs(),
-            optimizer=optim.SGD(module.parameters(), 0.1, 0.9, nesterov=True),
-            rehearse=True,
-        )
-
 
 def test_refusals():
     class Clipping(optim.SGD):
@@ -305,8 +280,11 @@ def test_refusals():
 def test_lightning():
     import pytorch_lightning as lightning
 
+    def by_progress(module, index):
+        return 1 + index % 2 + module.global_step / 9 - module.current_epoch / 4
+
     class Regression(lightning.LightningModule):
-        def __init__(self, weigh=lambda module, index: 1):
+        def __init__(self, weigh=by_progress):
             super().__init__()
             self.layers, self.weigh = Layers(), weigh
 
@@ -340,11 +318,7 @@ def test_lightning():
     manual = Regression()
     manual.automatic_optimization = False
     for module, message in (
-        (
-            Regression(lambda module, _: module.current_epoch),
-            "trainer's current_epoch",
-        ),
-        (Regression(lambda _, index: index % 2), "index of its batch"),
+        (Regression(lambda m, _: m.trainer.num_devices), "trainer's num_devices"),
         (hooked, "on_train_batch_end"),
         (manual, "take turns"),
     ):

@@ -2,22 +2,18 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Runs the partita command, with options from Python."""
 
-import ctypes
-import difflib
-import functools
-import select
+import dataclasses
 import json
 import itertools
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any, NoReturn
+from typing import Any, NoReturn
 
 from .errors import InputError
 
@@ -31,14 +27,14 @@ def find_partita() -> str:
     return found
 
 
-def _command(words: list[Any], options: Mapping[str, Any]) -> list[str]:
+def command_line(words: list[Any], options: Mapping[str, Any]) -> list[str]:
     """The options go to the command's input, as a config file."""
     own = ["--config", options["config"]] if "config" in options else []
     words = [find_partita(), *words, *own, "--config", "/dev/stdin"]
     return [str(word) for word in words]
 
 
-def _config(options: Mapping[str, Any]) -> str:
+def config_text(options: Mapping[str, Any]) -> str:
     def plain(value: Any) -> Any:
         return value.tolist() if hasattr(value, "tolist") else str(value)
 
@@ -54,160 +50,161 @@ def error_in(output: str) -> str:
     ).strip()
 
 
+@dataclasses.dataclass
+class Resolved:
+    """What `partita train` makes of keywords and of their config file.
+
+    Attributes:
+        values: Each option that was given, by a key such as "run_dir". A
+            switch is True or absent, but "strict" may be False. A whole
+            number is an int, a repeatable option a list, and all else text,
+            as are 0.1 and a list of hosts. As options, they mean the same
+            again.
+        groups: The group of every option. "optimizer" and "schedule" have
+            those that an optimizer or a scheduler object replaces.
+        mathematical: The options that change what is computed, and not only
+            where, how fast or for how long, or what is written.
+    """
+
+    values: dict[str, Any]
+    groups: dict[str, str]
+    mathematical: set[str]
+
+
+def _ask(words: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the JSON of `partita train --print-options`."""
+    result = subprocess.run(
+        command_line(["train", "--print-options", *words], options),
+        input=config_text(options).encode(),
+        capture_output=True,
+        check=False,
+    )
+    if not result.stdout:
+        said = error_in(result.stderr.decode(errors="replace"))
+        raise InputError(
+            f"{find_partita()} cannot check the options, and may be of another "
+            f"version than partita_torch: {said}"
+        )
+    answer: dict[str, Any] = json.loads(result.stdout)
+    return answer
+
+
+def _raise_fault(answer: Mapping[str, Any], kind: str) -> None:
+    if kind in answer:
+        # A keyword has no place that the user could look up.
+        raise InputError(re.sub(r"^/dev/stdin[\d:]* ", "", answer[kind]))
+
+
+def _key_of(flag: str) -> str:
+    return flag.lstrip("-").replace("-", "_")
+
+
+def _resolved_in(answer: Mapping[str, Any]) -> Resolved:
+    options = {_key_of(each["name"]): each for each in answer["options"]}
+    return Resolved(
+        {
+            key: each["value"]
+            for key, each in options.items()
+            if "value" in each and key != "config"
+            # Unlike the command, the Python call is strict by default.
+            if each["value"] is not False or key == "strict"
+        },
+        {key: each["group"] for key, each in options.items()},
+        {key for key, each in options.items() if each["mathematical"]},
+    )
+
+
 def list_options() -> dict[str, str]:
     """The flags of `partita train`, each with the name of its value or ""."""
-    listing = subprocess.check_output(
-        [find_partita(), "train", "--list-options"], text=True
-    )
-    rows = (line.split("\t") for line in listing.splitlines())
-    return {row[0]: row[1] for row in rows}
+    return {each["name"]: each["takes"] for each in _ask([], {})["options"]}
+
+
+def resolve(options: Mapping[str, Any], evaluates: bool) -> Resolved:
+    """Merges the keywords of `train` with their config file, and checks them.
+
+    A keyword that is None is not given. `evaluates` says whether the call has
+    data to evaluate on, apart from a `validation_split`.
+
+    Raises:
+        TypeError: A keyword is no option.
+        InputError: `partita train` would object before it reads a model.
+    """
+    options = {key: each for key, each in options.items() if each is not None}
+    answer = _ask([], options)
+    resolved = _resolved_in(answer)
+    for key in options:
+        if key not in resolved.groups:
+            meant = _ask(["--" + key.replace("_", "-")], {}).get("meant")
+            hint = f"did you mean '{_key_of(meant or '')}'?"
+            raise TypeError(
+                f"train() has no option '{key}'; "
+                + (hint if meant else "see partita train --help")
+            )
+    _raise_fault(answer, "error")
+    # The command splits only files, so it gets the two parts of a Dataset.
+    others = dict(resolved.values)
+    is_split = float(others.pop("validation_split", 0)) > 0
+    held_out = ["--eval-data=data.py:val"] if evaluates or is_split else []
+    check_words(["--data=data.py:train", *held_out], others)
+    return resolved
+
+
+def read_words(
+    words: Sequence[str], options: Mapping[str, Any]
+) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Merges words of the command line with `options`, over which they win.
+
+    Each option is checked alone, since the caller has yet to add its defaults.
+
+    Returns:
+        The values, as `Resolved` has them, and the entries of the config file
+        whose keys are in $PARTITA_CALLER_KEYS.
+    """
+    answer = _ask(words, options)
+    _raise_fault(answer, "error")
+    return _resolved_in(answer).values, answer["caller"]
+
+
+def check_words(words: Sequence[str], options: Mapping[str, Any]) -> None:
+    """Raises what `partita train` would object to before it reads a model."""
+    answer = _ask(words, options)
+    _raise_fault(answer, "error")
+    _raise_fault(answer, "conflict")
 
 
 def detect_gpus(options: Mapping[str, Any]) -> list[int]:
     """The compute capability of each GPU that a run with these options finds."""
     listed = options.get("hosts") or ""
-    names = listed if isinstance(listed, list) else listed.split(",")
-    # Hosts that are asked one by one try no connection to each other.
-    if len(names) > 1:
-        each = [detect_gpus({**options, "hosts": name}) for name in names]
-        return [*itertools.chain(*each)] if all(each) else []
-    words = [find_partita(), "machines", "--detect"]
-    for key in ("hosts", "ssh", "remote_dir", "host_timeout"):
+    names = listed if isinstance(listed, list) else str(listed).split(",")
+    words = [find_partita(), "machines", "--detect", "--json"]
+    for key in ("ssh", "remote_dir", "host_timeout"):
         if value := options.get(key):
-            text = ",".join(value) if isinstance(value, list) else value
-            words.append(f"--{key.replace('_', '-')}={text}")
-    result = subprocess.run(words, capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise InputError(error_in(result.stderr))
-    found = re.findall(r"(?m)^# (.*?): .*, sm_(\d+), ", result.stdout)
-    hosts = set(re.findall(r"(?m)^# (.*?): \d+ cores", result.stdout))
-    # One program runs on all hosts.
-    is_everywhere = hosts == {host for host, _ in found}
-    return [int(number) for _, number in found if is_everywhere]
-
-
-def check_options(options: Mapping[str, Any], evaluates: bool) -> None:
-    """Raises what `partita train` would object to before it reads a model."""
-    known = [name.lstrip("-").replace("-", "_") for name in list_options()]
-    for key in options:
-        if key not in known:
-            close = difflib.get_close_matches(key, known, n=1)
-            raise TypeError(
-                f"train() has no option '{key}'; "
-                + (
-                    f"did you mean '{close[0]}'?"
-                    if close
-                    else "see partita train --help"
-                )
-            )
-    held_out = ["--eval-data", "data.py:val"] if evaluates else []
-    check_words(["--data", "data.py:train", *held_out], options)
-
-
-def check_words(words: list[Any], options: Mapping[str, Any]) -> None:
-    """Does the same for words of the command line, which win over `options`."""
-    missing = "/dev/null/model.onnx"
-    result = subprocess.run(
-        _command(["train", missing, *words], options),
-        input=_config(options),
-        capture_output=True,
-        encoding="utf-8",
-        check=False,
-    )
-    if missing not in result.stderr:
-        raise InputError(error_in(result.stderr))
-
-
-def _lines_of(
-    pipe: IO[str], meanwhile: Callable[[], None] | None
-) -> Iterator[str]:
-    unread = b""
-    while True:
-        if meanwhile and not select.select([pipe], [], [], 0.02)[0]:
-            meanwhile()
-        elif received := os.read(pipe.fileno(), 1 << 16):
-            *lines, unread = re.split(rb"\r\n?|\n", unread + received)
-            yield from (line.decode(errors="replace") + "\n" for line in lines)
-        else:
-            yield unread.decode(errors="replace")
-            return
-
-
-def _stopping_with_parent() -> Callable[[], object]:
-    """A run that waits for this process must not outlive it."""
-    set_death_signal = 1
-    return functools.partial(
-        ctypes.CDLL(None).prctl, set_death_signal, int(signal.SIGTERM)
-    )
-
-
-def run_training(
-    words: list[Any],
-    options: Mapping[str, Any],
-    meanwhile: Callable[[], None] | None = None,
-) -> None:
-    """Shows the output of `partita train`, and passes an interruption on to it.
-
-    `meanwhile` is called often while the run prints nothing.
-
-    Raises:
-        KeyboardInterrupt: The run has stopped, and has saved what it could.
-        RuntimeError: The run has failed.
-    """
-    # Workers have to find the modules that the pickled data set comes from.
-    libraries = (sys.prefix, sys.base_prefix)
-    own = [os.path.abspath(x) for x in sys.path if not x.startswith(libraries)]
-    # PYTHONPATH comes before the libraries, unlike what a script has appended.
-    first = itertools.takewhile(
-        lambda x: x != sysconfig.get_path("purelib"), sys.path
-    )
-    variables = {
-        "PARTITA_APPENDED_PATH": os.pathsep.join(
-            sorted({*own} - {*map(os.path.abspath, first)})
-        ),
-        "PARTITA_PYTHON": sys.executable,
-        "PYTHONPATH": os.pathsep.join(own),
-    }
-    # Only this process gets a terminal's Ctrl-C, so that it counts once.
-    with subprocess.Popen(
-        _command(["train", *words], options),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        encoding="utf-8",
-        errors="replace",
-        env=variables | os.environ | {"PYTHONPATH": variables["PYTHONPATH"]},
-        start_new_session=True,
-        preexec_fn=_stopping_with_parent() if meanwhile else None,
-    ) as process:
-        assert process.stdin and process.stdout
-        process.stdin.write(_config(options))
-        process.stdin.close()
-        errors = ""
-        while process.returncode is None:
-            try:
-                for line in _lines_of(process.stdout, meanwhile):
-                    print(line, end="", flush=True)
-                    errors += line if errors or "error: " in line else ""
-                process.wait()
-            except KeyboardInterrupt:
-                process.send_signal(signal.SIGINT)
-    if process.returncode == 128 + signal.SIGINT:
-        raise KeyboardInterrupt
-    if process.returncode:
-        raise RuntimeError(
-            error_in(errors) or f"partita train ended with {process.returncode}"
+            words.append(f"--{key.replace('_', '-')}={value}")
+    found: list[list[int]] = []
+    # Hosts that are asked one by one try no connection to each other.
+    for name in names:
+        result = subprocess.run(
+            [*words, f"--hosts={name}"] if name else words,
+            capture_output=True,
+            text=True,
+            check=False,
         )
+        if result.returncode:
+            raise InputError(error_in(result.stderr))
+        for host in json.loads(result.stdout)["hosts"]:
+            found.append([gpu["compute_capability"] for gpu in host["gpus"]])
+    # One program runs on all hosts.
+    return [*itertools.chain(*found)] if all(found) else []
 
 
 def become_training(words: list[Any], options: Mapping[str, Any]) -> NoReturn:
     """Replaces this process by `partita train`, which so gets the terminal, the
     signals and the memory that PyTorch has taken."""
     reader, writer = os.pipe()
-    os.write(writer, _config(options).encode())
+    os.write(writer, config_text(options).encode())
     os.close(writer)
     os.set_inheritable(reader, True)
-    *line, _ = _command(["train", *words], options)
+    *line, _ = command_line(["train", *words], options)
     sys.stdout.flush()
     sys.stderr.flush()
     os.execv(line[0], [*line, f"/dev/fd/{reader}"])

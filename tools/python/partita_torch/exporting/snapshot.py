@@ -11,6 +11,7 @@ import collections
 import contextlib
 import dis
 import functools
+import logging
 import pickle
 import random
 import sys
@@ -31,9 +32,20 @@ _PLAIN = (int, float, complex, str, bytes, np.generic, type(None))
 _TRACED = (torch.Tensor, torch.SymInt, torch.SymFloat, torch.SymBool)
 _REGISTRIES = ("._modules", "._parameters", "._buffers")
 _CODE = (types.ModuleType, types.FunctionType, type)
+_OPAQUE = (types.ModuleType, logging.Logger)
 _ABSENT = object()
 
 Contents = dict[Any, Any]
+# This names a container or an object alike in each process of a script: by its
+# path, the form of its entries' paths, and a number among those with these two.
+Place = tuple[str, str, int]
+
+
+class Edit(NamedTuple):
+    """Tells how one container or object differs from a snapshot."""
+
+    assigned: Contents
+    removed: list[Any]
 
 
 class _Holder(NamedTuple):
@@ -153,14 +165,19 @@ def _is_users_class(kind: type) -> bool:
 class Snapshot:
     """Follows attributes, containers, closures and the user's globals."""
 
-    def __init__(self, roots: Mapping[str, Any]) -> None:
+    def __init__(
+        self, roots: Mapping[str, Any], enters_libraries: bool = False
+    ) -> None:
+        """With `enters_libraries`, it must not be restored; see `_visit_object`."""
+        self._enters_libraries = enters_libraries
         # These are by the path that the user would write, the shortest first.
         self.values: dict[str, Any] = {}
         self.modules: dict[str, torch.nn.Module] = {}
         self.generators: set[str] = set()
         self.code: list[types.CodeType] = []
         self._entries: dict[str, tuple[_Holder, Any]] = {}
-        self._saved: list[tuple[_Holder, Contents]] = []
+        self._saved: dict[Place, tuple[_Holder, Contents]] = {}
+        self._alike: collections.Counter[Any] = collections.Counter()
         self._pending = collections.deque(
             [("random", random), ("numpy.random", np.random), *roots.items()]
         )
@@ -197,8 +214,33 @@ class Snapshot:
         start = holder.read().get(key)
         return lambda: not _is_same(holder.read().get(key), start)
 
+    def edits(self) -> dict[Place, Edit]:
+        """Returns what has been assigned since the snapshot, except draws."""
+        found = {}
+        for place, (holder, before) in self._saved.items():
+            if place[0] in self.generators:
+                continue
+            now = holder.read()
+            assigned = {
+                key: each
+                for key, each in now.items()
+                if not _is_same(before.get(key, _ABSENT), each)
+            }
+            removed = [key for key in before if key not in now]
+            if assigned or removed:
+                found[place] = Edit(assigned, removed)
+        return found
+
+    def apply(self, place: Place, edit: Edit) -> None:
+        """Repeats an edit of another process. Raises KeyError if it cannot."""
+        holder, _ = self._saved[place]
+        contents = holder.read() | edit.assigned
+        holder.write(
+            {k: x for k, x in contents.items() if k not in edit.removed}
+        )
+
     def restore(self) -> None:
-        for holder, contents in self._saved:
+        for holder, contents in self._saved.values():
             now = holder.read()
             if now.keys() != contents.keys() or not all(
                 _is_same(now[key], each) for key, each in contents.items()
@@ -209,7 +251,9 @@ class Snapshot:
         self, path: str, holder: _Holder, skipped: tuple[type, ...] = ()
     ) -> None:
         contents = holder.read()
-        self._saved.append((holder, contents))
+        self._alike[path, holder.form] += 1
+        place = path, holder.form, self._alike[path, holder.form]
+        self._saved[place] = holder, contents
         for key, value in contents.items():
             inner = holder.form.format(path, key).lstrip(".")
             if not isinstance(value, _PLAIN + _TRACED):
@@ -269,6 +313,7 @@ class Snapshot:
             self.modules[path] = thing
         elif not (
             isinstance(thing, types.SimpleNamespace | argparse.Namespace)
+            or (self._enters_libraries and not isinstance(thing, _OPAQUE))
             or _is_users_class(type(thing))
             or _is_users_source(thing)
         ):
@@ -286,13 +331,22 @@ class Snapshot:
         self._pending.append((path, type(thing)))
 
 
+def paths_in(edits: Mapping[Place, Edit]) -> list[str]:
+    """Returns what has been edited, as the user would write it."""
+    return [
+        form.format(path, key).lstrip(".")
+        for (path, form, _), edit in edits.items()
+        for key in (*edit.assigned, *edit.removed)
+    ]
+
+
 @contextlib.contextmanager
-def untouched(root: torch.nn.Module) -> Iterator[Snapshot]:
-    """Undoes what the block does to all that `root` reaches.
+def untouched(root: torch.nn.Module, *more: object) -> Iterator[Snapshot]:
+    """Undoes what the block does to all that `root` and `more` reach.
 
     The block may give tensors other data, but must not write their elements.
     """
-    snapshot = Snapshot({"": root})
+    snapshot = Snapshot({"": root, "more": more})
     tensors = [
         (each, each.data, each.requires_grad, each.grad)
         for each in snapshot.tensors().values()

@@ -20,7 +20,7 @@ _MOST_SAMPLES = 256
 _MEMORY_FACTOR = 4
 
 
-def _free_memory() -> float:
+def free_memory() -> float:
     found = re.search(
         r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text()
     )
@@ -32,7 +32,7 @@ def _free_memory() -> float:
 
 def choose_batch(graph: ir.Graph, program: Program, wanted: int) -> int:
     """Returns `wanted` or a divisor of it."""
-    memory = _free_memory() / _MEMORY_FACTOR
+    memory = free_memory() / _MEMORY_FACTOR
     # Even planning takes a while for a model that is far too large.
     seconds, needed = 0.0, 0.0
     for each in (*graph.initializers.values(), *graph.inputs):

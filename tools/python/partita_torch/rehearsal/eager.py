@@ -6,10 +6,10 @@ import contextlib
 import dataclasses
 import math
 import warnings
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from typing import Any
 
 import torch
-from torch.nn.attention import SDPBackend, sdpa_kernel
 
 from ..errors import summary
 from ..exporting.libraries.rope_scaling import rope_scaled_by_sample
@@ -25,26 +25,27 @@ _MOST_UNOWNED = 1 << 24
 
 @dataclasses.dataclass
 class EagerStep:
-    # It is in the modes of training.
     root: torch.nn.Module
-    # This takes the graph's inputs by name, and returns its outputs in order.
-    outputs: Callable[[Tensors], Tensors]
+    # This takes a batch, and returns the graph's outputs in order.
+    outputs: Callable[[Any], Tensors]
+    # This puts the copies into the modes of training, unless they are in them.
+    begin: Callable[[], object] = lambda: None
 
     def run(
         self,
         loss: Loss,
-        batches: Sequence[Tensors],
+        batches: Sequence[Any],
         rate: float = 0,
         noise: float = 0,
     ) -> Outcome:
-        """Trains on the first batches by SGD, and evaluates a further one.
+        """Trains on the first batches, and evaluates a further one.
 
-        The `rate` is chosen unless it is given. The weights are first disturbed
-        by a relative `noise`, which is then taken out of the result.
+        The `rate` of SGD is chosen unless it is given. The weights are first
+        disturbed by a relative `noise`, which is then taken out of the result.
         """
         start = {n: x.data for n, x in named_state(self.root).items()}
         try:
-            with self._on_copies():
+            with self.on_copies():
                 _disturb(dict(self.root.named_parameters()), start, noise)
                 outcome = self._take_steps(loss, batches, rate)
                 names = dict(self.root.named_parameters())
@@ -57,70 +58,68 @@ class EagerStep:
                 f"eager PyTorch fails on the first samples: {summary(error)}"
             ) from error
 
-    def loss_of(self, loss: Loss, batch: Tensors) -> float:
-        device = next(self.root.parameters()).device
-        copy = {name: _widened(x).to(device) for name, x in batch.items()}
-        try:
-            with self._on_copies(), fixed_draws(), torch.enable_grad():
-                return float(loss.compute(self.outputs(copy), copy).detach())
-        except Exception as error:
-            raise SkippedError(
-                f"eager PyTorch fails on the shortest batch: {summary(error)}"
-            ) from error
+    def loss_of(self, loss: Loss, batch: Any) -> torch.Tensor:
+        copy = {name: widened(x) for name, x in batch.items()}
+        return loss.compute(self.outputs(copy), copy)
 
     @contextlib.contextmanager
-    def _on_copies(self) -> Iterator[None]:
+    def on_copies(
+        self, shared: Container[torch.Tensor] = frozenset()
+    ) -> Iterator[None]:
+        """Gives the tensors other data in fp32, except the `shared` ones.
+
+        Unlike a copy of the module, this also holds for closures and globals.
+        """
         with contextlib.ExitStack() as undo:
             undo.enter_context(torch.inference_mode(False))
             snapshot = undo.enter_context(untouched(self.root))
             state = set(named_state(self.root).values())
             for each in set(snapshot.tensors().values()):
                 is_small = each in state or each.numel() <= _MOST_UNOWNED
-                if is_small and each.is_leaf and not each.is_inference():
-                    each.grad, each.data = None, _widened(each.data)
-            # The GPU's fused kernels have their own dropout, and round to tf32.
-            if any(each.is_cuda for each in state):
-                undo.enter_context(sdpa_kernel(SDPBackend.MATH))
-                undo.enter_context(torch.backends.cudnn.flags(enabled=False))
+                if each in shared:
+                    each.requires_grad = False
+                elif is_small and each.is_leaf and not each.is_inference():
+                    each.grad, each.data = None, widened(each.data)
             undo.enter_context(rope_scaled_by_sample(self.root))
             undo.enter_context(warnings.catch_warnings(action="ignore"))
+            self.begin()
             yield
 
     def _take_steps(
-        self, loss: Loss, batches: Sequence[Tensors], rate: float
+        self, loss: Loss, batches: Sequence[Any], rate: float
     ) -> Outcome:
         outcome = Outcome(rate=rate)
-        device = next(self.root.parameters()).device
-
-        def loss_of(batch: Tensors) -> torch.Tensor:
-            copy = {name: _widened(x).to(device) for name, x in batch.items()}
-            value = loss.compute(self.outputs(copy), copy)
-            outcome.losses.append(value.item())
-            return value
-
-        for batch in batches[:STEPS]:
+        for done, batch in enumerate(batches):
+            if done == STEPS:
+                self.root.eval()
+            # Gradients stay on in eval mode, since the loss may need them.
             with fixed_draws(), torch.enable_grad():
-                loss_of(batch).backward()
-            weights = self.root.named_parameters()
-            trained = {n: x for n, x in weights if x.grad is not None}
-            gradients = {n: x.grad.to_dense() for n, x in trained.items()}
-            outcome.gradients = outcome.gradients or gradients
-            outcome.rate = outcome.rate or _small_rate(outcome, trained)
-            for name, weight in trained.items():
-                weight.data.sub_(gradients[name], alpha=outcome.rate)
-                weight.grad = None
-            del gradients
-        state = named_state(self.root)
-        outcome.state = {name: x.detach().clone() for name, x in state.items()}
-        for batch in batches[STEPS:]:
-            self.root.eval()
-            # Gradients stay on, since the loss may need them.
-            with fixed_draws(), torch.enable_grad():
-                loss_of(batch)
+                value = self.loss_of(loss, batch)
+                outcome.losses.append(value.item())
+                if done < STEPS:
+                    value.backward()
+            if done < STEPS:
+                self._update(outcome, done)
+            if done == STEPS - 1:
+                state = named_state(self.root)
+                outcome.state = {
+                    n: x.detach().clone() for n, x in state.items()
+                }
         return outcome
 
+    def _update(self, outcome: Outcome, done: int) -> None:
+        """Takes a step of SGD, after `done` others."""
+        weights = self.root.named_parameters()
+        trained = {n: x for n, x in weights if x.grad is not None}
+        gradients = {n: x.grad.to_dense() for n, x in trained.items()}
+        outcome.gradients = outcome.gradients or gradients
+        outcome.rate = outcome.rate or _small_rate(outcome, trained)
+        for name, weight in trained.items():
+            weight.data.sub_(gradients[name], alpha=outcome.rate)
+            weight.grad = None
 
-def _widened(tensor: torch.Tensor) -> torch.Tensor:
+
+def widened(tensor: torch.Tensor) -> torch.Tensor:
     is_half = tensor.dtype in (torch.float16, torch.bfloat16)
     return tensor.float() if is_half else tensor.clone()
 

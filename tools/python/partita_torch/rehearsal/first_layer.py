@@ -125,7 +125,8 @@ class LayerSearch:
                     undo.enter_context(layer.register_forward_hook(hook))
                 return self.eager.outputs(batch)
 
-        EagerStep(self.eager.root, outputs).run(self.loss, batches, self.rate)
+        probed = dataclasses.replace(self.eager, outputs=outputs)
+        probed.run(self.loss, batches, self.rate)
         return calls
 
     def _probe_program(

@@ -104,7 +104,15 @@ class _Respelling(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         return respelled(function, args, kwargs or {})
 
 
+def _constant(kind: str, like: torch.Tensor) -> torch.Tensor:
+    return torch.full(like.shape, 0.7, device=like.device)
+
+
 class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
+    def __init__(self, draw: Callable[[str, torch.Tensor], Any]) -> None:
+        super().__init__()
+        self._draw = draw
+
     def __torch_dispatch__(
         self,
         operator: Any,
@@ -126,17 +134,17 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
         if kind is aten.native_dropout:
             return args[0].clone(), torch.ones_like(args[0], dtype=torch.bool)
         if operator is aten.bernoulli.default:
-            return (pattern("uniform", args[0]) < args[0]).to(args[0].dtype)
+            return (self._draw("uniform", args[0]) < args[0]).to(args[0].dtype)
         if kind in (aten.bernoulli, aten.bernoulli_):
             # Dropout divides this mask by its p, and so leaves its input alone.
             return operator(*args, **kwargs).fill_([*args[1:], 0.5][0])
         if kind in _KINDS:
             result = operator(*args, **kwargs)
-            return result.copy_(pattern(_KINDS[kind], result))
+            return result.copy_(self._draw(_KINDS[kind], result))
         if kind in (aten.randint, aten.randint_like):
             result = operator(*args, **kwargs)
             bound = args[0 if kind is aten.randint else 1]
-            return result.copy_((pattern("uniform", result) * bound).floor())
+            return result.copy_((self._draw("uniform", result) * bound).floor())
         if kind is aten.exponential_:
             with self:
                 formula = torch._refs.exponential(*args, **kwargs)
@@ -145,7 +153,9 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
 
 
 @contextlib.contextmanager
-def fixed_draws() -> Iterator[None]:
+def fixed_draws(are_constant: bool = False) -> Iterator[None]:
+    """Constant draws are alike for batches of different shapes too."""
     _tables()
-    with drawing_with_torch(), _Respelling(), _FixedDraws():
+    draws = _FixedDraws(_constant if are_constant else pattern)
+    with drawing_with_torch(), _Respelling(), draws:
         yield

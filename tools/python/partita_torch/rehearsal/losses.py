@@ -103,9 +103,7 @@ def _built_in(
         return Loss(
             flags,
             of(_OF_ELEMENTS[name]),
-            lambda batch: {
-                "labels": batch["labels"].reshape(-1, *shape).float()
-            },
+            lambda batch: {"labels": _shaped(batch["labels"], shape).float()},
         )
     axes = [i for i, n in enumerate(shape) if count * n == math.prod(shape)]
     if name != "cross_entropy" or not axes:
@@ -113,7 +111,7 @@ def _built_in(
     classes = shape.pop(axes[0])
 
     def labels_of(batch: Tensors) -> Tensors:
-        labels = batch["labels"].reshape(-1, *shape).long()
+        labels = _shaped(batch["labels"], shape).long()
         is_class = (labels >= 0) & (labels < classes)
         return {"labels": labels.where(is_class, IGNORE_INDEX)}
 
@@ -124,6 +122,12 @@ def _built_in(
         ),
         labels_of,
     )
+
+
+def _shaped(labels: torch.Tensor, shape: list[int]) -> torch.Tensor:
+    """The labels of a batch without its padding keep their shape."""
+    is_full = labels[0].numel() == math.prod(shape)
+    return labels.reshape(-1, *shape) if is_full else labels
 
 
 def _labels_of_tokens(batch: Tensors) -> Tensors:

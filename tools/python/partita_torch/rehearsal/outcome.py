@@ -35,6 +35,10 @@ class Outcome:
     # These are the parameters and buffers after the last step.
     state: Tensors = dataclasses.field(default_factory=dict)
     rate: float = 0
+    # This has the optimizers' state after it, by parameter and PyTorch's key.
+    moments: dict[tuple[str, str], torch.Tensor] = dataclasses.field(
+        default_factory=dict
+    )
 
 
 def as_real(tensor: torch.Tensor) -> torch.Tensor:
@@ -68,6 +72,9 @@ def distances(
         yield Key("gradient", name), _distance(*gradients)
         ends = a.state.get(name, first), b.state.get(name, first)
         yield Key("change", name), _distance(*ends)
+    for name, kind in a.moments.keys() | b.moments.keys():
+        ends = a.moments.get((name, kind)), b.moments.get((name, kind))
+        yield Key(f"optimizer's {kind}", name), _distance(*ends)
 
 
 def sizes_of(outcome: Outcome, start: Tensors) -> dict[Key, float]:
@@ -77,6 +84,11 @@ def sizes_of(outcome: Outcome, start: Tensors) -> dict[Key, float]:
 def tolerances(right: Outcome, start: Tensors) -> dict[Key, float]:
     """Returns the errors that are allowed however stable the step is."""
     whole = math.hypot(*map(norm, right.gradients.values()))
+
+    def is_rounding(name: str) -> bool:
+        gradient = right.gradients.get(name)
+        return gradient is not None and 0 < norm(gradient) < 1e-6 * whole
+
     allowed = {}
     for key, size in sizes_of(right, start).items():
         if key.kind == "loss":
@@ -84,6 +96,12 @@ def tolerances(right: Outcome, start: Tensors) -> dict[Key, float]:
         elif key.kind == "gradient":
             # A bias before a norm has a gradient of nothing but rounding.
             allowed[key] = _OF_TENSORS * size + 1e-6 * whole
+        elif right.moments and is_rounding(key.name):
+            # Adam makes a full step of a gradient that is nothing but rounding.
+            allowed[key] = math.inf
+        elif key.kind != "change":
+            # Some states are squares of the gradients.
+            allowed[key] = 2 * _OF_TENSORS * size
         else:
             stored = norm(as_real(start[key.name]).nan_to_num(0, 0, 0))
             floor = 3e-6 * right.rate * whole + 4e-7 * stored

@@ -4,11 +4,13 @@
 
 import contextlib
 import dataclasses
+import functools
 import math
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
+from typing import Any
 
 import onnx_ir as ir
 
@@ -19,7 +21,7 @@ from .eager import EagerStep
 from .editing import Editor
 from .first_layer import LayerSearch
 from .fixed_draws import fix_draws
-from .losses import Loss, choose_loss
+from .losses import choose_loss
 from .outcome import (
     STEPS,
     Key,
@@ -29,7 +31,6 @@ from .outcome import (
     distances,
     tolerances,
 )
-from .padding import compare_padding
 from .passes import Pass
 from .program import NotFiniteError, Program
 from .verdict import describe_differences
@@ -71,18 +72,21 @@ class Rehearsal:
     eager: Callable[[], EagerStep]
     # This tells the user how to go on without a rehearsal.
     override: str
-    # If batches are padded, this is one without and with its padding.
-    padding: tuple[Tensors, Tensors] | None = None
 
     def run(self, earlier: Pass | None = None) -> str:
         return rehearse(self._compare, self.file.parent, earlier)
 
-    def _read(self, first: int, count: int) -> Tensors:
+    @contextlib.contextmanager
+    def _reading(self) -> Iterator[None]:
         try:
-            return self.samples(range(first, first + count))
+            yield
         except Exception as error:
             # The run reports a bad sample better, with its index.
             raise SkippedError(f"a sample fails: {summary(error)}") from error
+
+    def _read(self, first: int, count: int) -> Tensors:
+        with self._reading():
+            return self.samples(range(first, first + count))
 
     def _compare(self, folder: Path) -> str:
         model = ir.load(self.file, "protobuf")
@@ -91,17 +95,17 @@ class Rehearsal:
         loss = choose_loss(self.loss, model, add, self._read(0, 1))
         program = Program(model, loss.flags, folder)
         size = choose_batch(model.graph, program, self.batch)
-        count = STEPS + loss.evaluates
-        batches = [self._read(1 + i * size, size) for i in range(count)]
+        batches, own = self._batches(size, STEPS + loss.evaluates)
         batches = [each | loss.labels(each) for each in batches]
         eager = self.eager()
-        if self.padding:
-            compare_padding(eager, loss, *self.padding, size)
-        right = eager.run(loss, batches)
+        reference = functools.partial(
+            self._reference(eager).run, loss, own or batches
+        )
+        right = reference()
         if not all(map(math.isfinite, right.losses)):
             raise SkippedError(f"PyTorch's losses are {right.losses}")
         try:
-            found = program.run(batches, right.rate)
+            found = self._run_program(program, batches, right.rate)
         except NotFiniteError as error:
             lines = [f"- PyTorch's losses are finite, but {error}"]
             raise self._refusal(lines) from None
@@ -110,8 +114,9 @@ class Rehearsal:
             name: each
             for name, each in named_state(eager.root).items()
             if right.state.get(name, each).shape == each.shape
+            and name not in self._uncompared()
         }
-        if errors := _unexplained(found, right, start, eager, loss, batches):
+        if errors := _unexplained(found, right, start, reference):
             search = LayerSearch(model, add, program, eager, loss, right.rate)
 
             def locate(index: int) -> str:
@@ -124,11 +129,30 @@ class Rehearsal:
             )
         evaluation = " and an evaluation" * loss.evaluates
         return (
-            f"{STEPS} steps{evaluation} at a batch of {size}: losses, gradients and "
-            "written tensors agree with PyTorch"
-            + ", and padding leaves the loss as it is"
-            * bool(self.padding)
+            f"{STEPS} steps{evaluation} at a batch of {size}: losses, gradients, "
+            f"{'optimizer state, ' * bool(right.moments)}weights and buffers "
+            "agree with PyTorch"
         )
+
+    # The rehearsal of a script replaces the next four.
+
+    def _batches(
+        self, size: int, count: int
+    ) -> tuple[list[Tensors], list[Any]]:
+        """Returns the program's batches, and the reference's if they differ."""
+        return [self._read(1 + i * size, size) for i in range(count)], []
+
+    def _reference(self, eager: EagerStep) -> EagerStep:
+        return eager
+
+    def _run_program(
+        self, program: Program, batches: list[Tensors], rate: float
+    ) -> Outcome:
+        return program.run(batches, rate)
+
+    def _uncompared(self) -> Container[str]:
+        """Returns the names of the tensors that only the program has to write."""
+        return ()
 
     def _refusal(self, lines: list[str]) -> InputError:
         heading = "in the rehearsal, the compiled step differs from PyTorch's:"
@@ -140,29 +164,27 @@ def _unexplained(
     found: Outcome,
     right: Outcome,
     start: Tensors,
-    eager: EagerStep,
-    loss: Loss,
-    batches: Sequence[Tensors],
+    reference: Callable[..., Outcome],
 ) -> dict[Key, float]:
     """Returns the errors that the step's sensitivity to rounding leaves."""
     allowed = tolerances(right, start)
     errors = {
         key: error
         for key, error in distances(found, right, start)
-        if not error <= allowed[key]
+        if not error <= allowed.setdefault(key, 0)
     }
     # A step that does not repeat itself would excuse any error.
     if errors:
-        again = eager.run(loss, batches, right.rate).losses
+        again = reference(right.rate).losses
         pairs = zip(again, right.losses, strict=True)
         if not all(math.isclose(*each, rel_tol=1e-5) for each in pairs):
             return errors
     for noise in _NOISES:
         if not errors:
             break
-        twin = eager.run(loss, batches, right.rate, noise)
+        twin = reference(right.rate, noise)
         for key, moved in distances(twin, right, start):
-            if errors.get(key, 0) <= allowed[key] + 10 * moved:
+            if errors.get(key, 0) <= allowed.get(key, 0) + 10 * moved:
                 errors.pop(key, None)
         del twin
     return errors

@@ -6,7 +6,7 @@ import contextlib
 import csv
 import json
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -39,18 +39,23 @@ class Program:
         seconds = float(row["step_seconds_simulated"])
         return seconds, float(row["memory_bytes_planned"])
 
-    def run(self, batches: Sequence[Tensors], rate: float) -> Outcome:
-        """Does what `EagerStep.run` does."""
+    def run(
+        self,
+        batches: Sequence[Tensors],
+        rate: float,
+        optimizer: Mapping[str, Any] | None = None,
+    ) -> Outcome:
+        """Does what `EagerStep.run` does, or steps as the `optimizer` says."""
         folder = self._folder
         flags = [
-            f"--lr={rate!r}",
+            *[f"--lr={rate!r}"] * (not optimizer),
             "--metrics=metrics",
             "--dump-step=step.safetensors",
         ]
         if batches[STEPS:]:
             flags += ["--eval", *self._write("eval-data", batches[STEPS:])]
         (folder / "metrics").unlink(missing_ok=True)
-        state = self.train(batches[:STEPS], flags)
+        state = self.train(batches[:STEPS], flags, optimizer or {})
         lines = (folder / "metrics").read_text().splitlines()
         rows = list(map(json.loads, lines))
         self.metrics = next((row for row in rows if "eval_loss" in row), {})
@@ -62,9 +67,25 @@ class Program:
             state,
         )
 
-    def train(self, batches: Sequence[Tensors], flags: list[str]) -> Tensors:
-        """Compiles the model as it is now, and returns its trained tensors."""
-        self._partita("compile", len([*batches[0].values()][0]), "-o", "train")
+    def train(
+        self,
+        batches: Sequence[Tensors],
+        flags: list[str],
+        optimizer: Mapping[str, Any],
+    ) -> Tensors:
+        """Compiles the model as it is now, and returns its trained tensors.
+
+        `optimizer` has options of `partita train`.
+        """
+        compiled: list[str] = []
+        flags = [*flags, *["--checkpoint=checkpoints"] * bool(optimizer)]
+        for key, given in optimizer.items():
+            # The files are the program's inputs.
+            words = flags if isinstance(given, Path) else compiled
+            for each in given if isinstance(given, list) else [given]:
+                words.append(f"--{key.replace('_', '-')}={each}")
+        size = len([*batches[0].values()][0])
+        self._partita("compile", size, *compiled, "-o", "train")
         self._call(
             self._folder / "train",
             *self._write("data", batches),
@@ -73,6 +94,10 @@ class Program:
             *"--save=saved --save-frozen=off --snapshots=off".split(),
         )
         return load_file(self._folder / "saved/parameters.safetensors")
+
+    def checkpoint(self) -> Path:
+        """Returns that of the last training with an optimizer."""
+        return max(self._folder.glob("checkpoints/step-*"))
 
     def _write(self, option: str, batches: Sequence[Tensors]) -> list[str]:
         (self._folder / option).mkdir(exist_ok=True)

@@ -29,6 +29,7 @@ def describe_differences(
     losses = sorted(int(key.name) for key in keys if key.kind == "loss")
     gradients = [key for key in keys if key.kind == "gradient"]
     changes = [key for key in keys if key.kind == "change"]
+    moments = [key for key in keys if key.kind.startswith("optimizer")]
     written = [key for key in changes[::-1] if key.name not in right.gradients]
 
     def of_loss(i: int) -> list[str]:
@@ -43,7 +44,7 @@ def describe_differences(
         layer = key.name.rpartition(".")[0] or key.name
         return [
             f"- the {key.kind} of '{key.name}' is off by {errors[key]:.3g}, and "
-            f"in PyTorch has the norm {sizes[key]:.3g}",
+            f"in PyTorch has the norm {sizes.get(key, 0):.3g}",
             f"The first layer {verb} is '{layer}'.",
         ]
 
@@ -51,9 +52,11 @@ def describe_differences(
         return of_loss(0)
     if gradients:
         return of_tensor(gradients[0], "that differs in the backward pass")
-    lines = (
-        of_tensor([*written, *changes][0], "that differs") if changes else []
-    )
-    if losses and (losses[0] < STEPS or not changes):
+    others = [*written, *moments, *changes]
+    lines = of_tensor(others[0], "that differs") if others else []
+    # The first update precedes the second loss, and is its likelier cause.
+    if right.moments and changes and not written:
+        return lines
+    if losses and (losses[0] < STEPS or not others):
         return lines[: bool(written)] + of_loss(losses[0])
     return lines

@@ -6,7 +6,7 @@ import copy
 import dataclasses
 from collections import UserDict
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, NoReturn
+from typing import Any
 
 import numpy as np
 import torch
@@ -66,30 +66,24 @@ def as_tensor(array: Any) -> torch.Tensor:
     return tensor.float() if tensor.is_floating_point() else tensor
 
 
-class _Unavailable:
-    """Stands in a batch for a field without numbers, such as a file name."""
-
-    def __init__(self, path: FieldPath) -> None:
-        self._path = path
-
-    def _refuse(self, *_: object) -> NoReturn:
-        raise InputError(
-            f"the step uses {spell(self._path)}, which holds no numbers; turn it "
-            "into a tensor in the data set"
-        )
-
-    __bool__ = __eq__ = __getitem__ = __iter__ = __len__ = _refuse
-
-
 def rebuild(
-    like: Any, tensors: Mapping[FieldPath, torch.Tensor], path: FieldPath = ()
+    like: Any,
+    values: Mapping[FieldPath, Any],
+    missing: Callable[[FieldPath], Any] = lambda _path: None,
+    path: FieldPath = (),
 ) -> Any:
-    """Returns a batch with the structure of the sample `like`."""
-    if path in tensors or like is None:
-        return tensors.get(path)
+    """Returns a batch with the structure of the sample `like`.
+
+    `missing` gives the fields that `values` lacks, such as a file name.
+    """
+    if path in values or like is None:
+        return values.get(path)
     if (children := children_of(like, path)) is None:
-        return _Unavailable(path)
-    parts = {k: rebuild(x, tensors, (*path, k)) for k, x in children.items()}
+        return missing(path)
+    parts = {
+        key: rebuild(each, values, missing, (*path, key))
+        for key, each in children.items()
+    }
     # A step may call the `to` of a tokenizer's result.
     if isinstance(like, UserDict) and hasattr(like, "to"):
         return type(like)(parts)

@@ -4,6 +4,7 @@
 
 import dataclasses
 import functools
+import inspect
 import json
 import math
 import shutil
@@ -20,6 +21,69 @@ from .datasets import Datasets, stacked
 from .step import Recipe
 
 _LABEL_OUTPUTS = "labels", "label", "targets", "target"
+
+Handler = Callable[[Path, dict[str, Any]], Mapping[str, Any]]
+Callback = Callable[[Any, dict[str, Any]], object]
+
+
+@dataclasses.dataclass
+class Callbacks:
+    compute_metrics: Callable[[Any], Mapping[str, float]] | None
+    on_epoch_end: Callback | None
+    on_step_end: Callback | None
+    # `on_step_end` is due after so many steps.
+    every: int | None
+
+    def check(self, evaluates: bool) -> None:
+        """A wrong argument would else show only after the first epoch."""
+        for name, takes in (
+            ("compute_metrics", ["(predictions, labels)"]),
+            ("on_epoch_end", ["module", "metrics"]),
+            ("on_step_end", ["module", "metrics"]),
+        ):
+            try:
+                if (function := getattr(self, name)) is not None:
+                    inspect.signature(function).bind(*takes)
+            except TypeError:
+                raise TypeError(
+                    f"{name} must be a function({', '.join(takes)})"
+                ) from None
+        if self.compute_metrics and not evaluates:
+            raise InputError("compute_metrics needs eval_data")
+        if self.every is not None and not (
+            isinstance(self.every, int) and self.every > 0
+        ):
+            raise InputError(
+                f"callback_every is {self.every!r}, expected a positive integer"
+            )
+        if (self.on_step_end is None) != (self.every is None):
+            raise InputError(
+                "on_step_end and callback_every need each other; the ranks wait "
+                "for each call, so choose a number of steps such as 100"
+            )
+
+    @property
+    def see_state(self) -> bool:
+        return bool(self.on_epoch_end or self.on_step_end)
+
+    def options(self, has_optimizer: bool) -> dict[str, Any]:
+        wanted = {
+            "metrics": self.compute_metrics,
+            "epoch": self.on_epoch_end,
+            "optimizer": self.see_state and has_optimizer,
+        }
+        words = ",".join(word for word, each in wanted.items() if each)
+        options = {"callback": words, "callback_every": self.every}
+        return {key: each for key, each in options.items() if each}
+
+    def due(self, request: Mapping[str, Any]) -> dict[str, Callback]:
+        """Returns the functions to call for a request, in their order."""
+        due = {}
+        if self.on_step_end and request["step"] % (self.every or 1) == 0:
+            due["on_step_end"] = self.on_step_end
+        if self.on_epoch_end and request["event"] == "epoch":
+            due["on_epoch_end"] = self.on_epoch_end
+        return due
 
 
 class EvalPrediction(NamedTuple):
@@ -49,7 +113,7 @@ class Scorer:
                 "beside its loss, as in {'loss': loss, 'logits': logits}"
             )
 
-    def __call__(self, folder: Path) -> dict[str, float | None]:
+    def __call__(self, folder: Path, _request: object) -> dict[str, Any]:
         files = {name: folder / f"{name}.npy" for name in self.outputs}
         arrays = {name: np.load(x) for name, x in files.items() if x.exists()}
         labels = [arrays.pop(x) for x in _LABEL_OUTPUTS if x in arrays]
@@ -65,7 +129,10 @@ class Scorer:
             raise InputError(
                 f"compute_metrics returns {found!r:.200}, expected a dict of numbers"
             ) from None
-        return {k: x if math.isfinite(x) else None for k, x in numbers.items()}
+        finite = {
+            k: x if math.isfinite(x) else None for k, x in numbers.items()
+        }
+        return {"metrics": finite}
 
     @functools.cached_property
     def _labels(self) -> list[np.ndarray]:
@@ -98,39 +165,34 @@ class Scorer:
 
 
 class Listener:
-    """Is the other end of --callback. A handler gets the folder with the files."""
+    """Is the other end of --callback.
 
-    def __init__(
-        self, folder: Path, handlers: Mapping[str, Callable[[Path], Any]]
-    ) -> None:
-        self._folder, self._handlers = folder.absolute(), handlers
+    A handler gets the folder with the files and the request, and returns the reply.
+    """
+
+    def __init__(self, folder: Path, handlers: Mapping[str, Handler]) -> None:
+        self.folder, self._handlers = folder.absolute(), handlers
         self._answered: set[str] = set()
         # The run saves and ends after this, and then train() raises it.
         self.failure: BaseException | None = None
 
-    def options(self) -> dict[str, Any]:
-        return {
-            "callback": ",".join(self._handlers),
-            "callback_dir": self._folder,
-        }
-
     def answer(self) -> None:
-        for request in self._folder.glob("request-*"):
-            number = request.name.removeprefix("request-")
+        for file in self.folder.glob("request-*"):
+            number = file.name.removeprefix("request-")
             if not number.isdecimal() or number in self._answered:
                 continue
             self._answered.add(number)
             try:
-                event = json.loads(request.read_text())["event"]
+                request = json.loads(file.read_text())
             except FileNotFoundError:
                 # A run that is stopped takes its request back.
                 continue
             try:
-                reply = {"metrics": self._handlers[event](self._folder)}
+                reply = self._handlers[request["event"]](self.folder, request)
             except (Exception, SystemExit) as error:
                 self.failure, reply = error, {"error": summary(error)}
-            (self._folder / ".reply").write_text(json.dumps(reply))
-            (self._folder / ".reply").replace(self._folder / f"reply-{number}")
+            (self.folder / ".reply").write_text(json.dumps(reply))
+            (self.folder / ".reply").replace(self.folder / f"reply-{number}")
 
     def close(self) -> None:
-        shutil.rmtree(self._folder, ignore_errors=True)
+        shutil.rmtree(self.folder, ignore_errors=True)

@@ -3,13 +3,16 @@
 """Prepares the DataLoaders of a call of train() for the workers."""
 
 import contextlib
+import copy
+import itertools
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from torch.utils.data import DataLoader, IterableDataset, default_collate
 
 from ..errors import InputError
+from ..rehearsal.own_batches import epochs_of, first_rows
 from ..workers.fields import DatasetError
 from ..workers.loader_rows import (
     Arrays,
@@ -19,16 +22,22 @@ from ..workers.loader_rows import (
     rows_in,
 )
 from ..workers.loaders import SeededLoader, is_loader
-from ..workers.seeding import keeping_globals
-from .batches import as_tensor, fields_in, leaves_in, rebuild, spell
-from .datasets import Datasets, Paths, Tensors, split, stacked
+from ..workers.seeding import keeping_globals, own_seeders
+from .batches import (
+    FieldPath,
+    as_tensor,
+    fields_in,
+    leaves_in,
+    rebuild,
+    spell,
+)
+from .datasets import Datasets, Example, Paths, Tensors, split, stacked
 from .padding import Lengths, Wishes
 
 
 def open_data(
     training: Any, evaluation: Any, options: dict[str, Any], wishes: Wishes
 ) -> Datasets:
-    """Takes `validation_split` out of the options."""
     data = {"data": training}
     if evaluation is not None:
         data["eval_data"] = evaluation
@@ -38,7 +47,7 @@ def open_data(
         raise InputError(
             "no_shuffle is for a Dataset; a DataLoader has its own order"
         )
-    share = options.pop("validation_split", None)
+    share = float(options.get("validation_split", 0))
     if share and evaluation is not None:
         raise InputError("validation_split and eval_data exclude each other")
     if is_loader(training):
@@ -47,12 +56,7 @@ def open_data(
                 "validation_split is for a Dataset; give a second DataLoader as eval_data"
             )
         if evaluation is not None and not is_loader(evaluation):
-            sampler = training.batch_sampler
-            with keeping_globals():
-                size = None if sampler is None else len(next(iter(sampler)))
-            data["eval_data"] = DataLoader(
-                evaluation, size, collate_fn=training.collate_fn
-            )
+            data["eval_data"] = _loader_like(training, evaluation)
         return DataLoaders(data, wishes)
     if wishes.max_length or wishes.pad_values:
         raise InputError(
@@ -65,7 +69,14 @@ def open_data(
                 "eval_data is a DataLoader; give the training data as one too"
             )
         data["eval_data"] = evaluation.dataset
-    return Datasets(split(training, float(share)) if share else data)
+    return Datasets(split(training, share) if share else data)
+
+
+def _loader_like(training: Any, dataset: Any) -> Any:
+    sampler = training.batch_sampler
+    with keeping_globals():
+        size = None if sampler is None else len(next(iter(sampler)))
+    return DataLoader(dataset, size, collate_fn=training.collate_fn)
 
 
 @contextlib.contextmanager
@@ -96,11 +107,21 @@ class DataLoaders(Datasets):
             path for path, x in arrays.items() if not x.ndim
         )
         self._lengths = Lengths(self._loaders, self._wishes)
-        self.padding = self._lengths.padding
+        self.padding = self._lengths.paddings[0]
         self.notes += self._lengths.describe()
+        self.words = self._find_words(batch)
         arrays = padded(arrays, self.padding)
         row = {path: x[0] if x.ndim else x for path, x in arrays.items()}
         return rebuild(batch, dict(leaves_in(batch)) | row)
+
+    def _find_words(self, first: Any) -> dict[FieldPath, str]:
+        """The workers check all further batches for those that the step uses."""
+        words = {k: x for k, x in leaves_in(first) if isinstance(x, str)}
+        loader = self._loaders[0]
+        for step in range(1, min(loader.length or 4, 4) if words else 0):
+            later = dict(leaves_in(loader.batch(0, step)))
+            words = {k: x for k, x in words.items() if later.get(k) == x}
+        return words
 
     def facts(self) -> list[Any]:
         arrays = self._first.values()
@@ -112,15 +133,18 @@ class DataLoaders(Datasets):
             self._steps = self._steps or count_batches(self._loaders[0])
         return self._steps * self.batch
 
-    def _described(self, key: str, paths: Paths) -> Any:
+    def _described(
+        self, key: str, paths: Paths, words: Mapping[FieldPath, str]
+    ) -> Any:
+        padding = self._lengths.paddings[key != "data"]
+        # Workers that persist from an earlier loop are not to be sent.
+        loader = copy.copy(self.datasets[key])
+        loader._iterator = None
         return types.SimpleNamespace(
-            loader=self.datasets[key],
+            loader=loader,
             paths=dict(paths),
-            padding={
-                n: self.padding[x]
-                for n, x in paths.items()
-                if x in self.padding
-            },
+            padding={n: padding[x] for n, x in paths.items() if x in padding},
+            words=dict(words),
             steps=self._steps if key == "data" else 0,
         )
 
@@ -129,13 +153,16 @@ class DataLoaders(Datasets):
         names = "labels", "attention_mask"
         return {x: (x,) for x in names if (x,) in self._first} | dict(paths)
 
-    def for_workers(self, paths: Paths) -> tuple[dict[str, Any], list[str]]:
+    def for_workers(
+        self, paths: Paths, words: Mapping[FieldPath, str]
+    ) -> tuple[dict[str, Any], list[str]]:
         every = self._with_token_fields(paths)
-        described = {key: self._described(key, every) for key in self.datasets}
+        described = {x: self._described(x, every, words) for x in self.datasets}
         return described, [f"{name}={name}" for name in paths]
 
     def _rows(self, key: str, paths: Paths, seed: int = 0) -> LoaderRows:
-        rows = LoaderRows(self._described(key, paths), seed, [], key != "data")
+        described = self._described(key, paths, {})
+        rows = LoaderRows(described, seed, [], key != "data")
         with _reading():
             rows.adopt(rows.measure())
         return rows
@@ -159,10 +186,53 @@ class DataLoaders(Datasets):
         rows = self._rows("eval_data", paths, seed)
         return map(rows.get, range(len(rows)))
 
-    def padding_example(self, paths: Paths) -> tuple[Tensors, Tensors] | None:
-        if not self.padding:
-            return None
-        shortest = self._lengths.shortest
+    def examples(self, paths: Paths, count: int, size: int) -> list[Example]:
+        if size > self.batch:
+            read = self.reader(paths)
+            rows = (read(range(i * size, (i + 1) * size)) for i in range(count))
+            return [Example(None, each, each) for each in rows]
+        return [
+            self._example(first_rows(each, size), paths, self.padding)
+            for each in self.first_batches(count)
+        ]
+
+    def first_batches(self, count: int) -> list[Any]:
+        """Returns full batches, from the DataLoader's own iteration."""
+        batches = (
+            each
+            for each in epochs_of(self.datasets["data"])
+            if rows_in(dict(fields_in(each))) == self.batch
+        )
+        with _reading():
+            return list(itertools.islice(batches, count))
+
+    def padded_keys(self) -> list[str]:
+        """Returns the keys of the loaders whose batches may be padded."""
+        return [
+            key
+            for key, padding in zip(
+                self.datasets, self._lengths.paddings, strict=True
+            )
+            if padding
+        ]
+
+    def shortest(self, key: str, paths: Paths, rows: int) -> Example:
+        """Returns the first rows of a loader's shortest batch."""
+        batch = self._lengths.shortest()[key != "data"]
+        padding = self._lengths.paddings[key != "data"]
+        return self._example(first_rows(batch, rows), paths, padding)
+
+    def has_generators(self) -> bool:
+        loader = self.datasets["data"]
+        parts = loader.dataset, loader.collate_fn, loader.sampler
+        return bool(own_seeders([*parts, loader.batch_sampler]))
+
+    def known_steps(self) -> int:
+        """Returns the batches of an epoch, or 1 if they have not been counted."""
+        return self._steps or 1
+
+    def _example(self, batch: Any, paths: Paths, padding: Any) -> Example:
+        arrays = dict(fields_in(batch))
 
         def named(arrays: Arrays) -> Tensors:
             return {
@@ -172,4 +242,4 @@ class DataLoaders(Datasets):
                 for name, path in self._with_token_fields(paths).items()
             }
 
-        return named(shortest), named(padded(shortest, self.padding))
+        return Example(batch, named(arrays), named(padded(arrays, padding)))

@@ -2,22 +2,23 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Prepares the data sets of a call of train() for the workers."""
 
+import contextlib
+import pickle
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-import cloudpickle  # type: ignore[import-untyped]
 import torch
-from torch.utils.data import Subset
+from torch.utils.data import Subset, default_collate
 
+from ..devices import pickling
 from ..errors import InputError
 from ..splits import held_out_marks
 from ..workers import fields
 from ..workers.loader_rows import Padding
 from ..workers.loading import check_map_style
 from ..workers.seeding import SeededDataset, keeping_globals
-from .batches import FieldPath, as_tensor, flattener
+from .batches import FieldPath, as_tensor, flattener, leaves_in
 
 Paths = Mapping[str, FieldPath]
 Tensors = dict[str, torch.Tensor]
@@ -58,17 +59,25 @@ class _MonaiSetUp:
         return exec, (code, {})
 
 
-def write_pickle(datasets: Mapping[str, Any], path: Path) -> None:
-    """Unlike pickle, cloudpickle takes classes that a notebook defines."""
+def write_pickle(datasets: Mapping[str, Any], file: Any) -> None:
+    """Unlike pickle, this takes classes that a notebook defines."""
     set_up = {"set-up": _MonaiSetUp()} if "monai" in sys.modules else {}
-    with path.open("wb") as file:
-        try:
-            cloudpickle.dump({**set_up, **datasets}, file)
-        except (TypeError, cloudpickle.pickle.PicklingError) as error:
-            raise InputError(
-                f"the data set cannot be sent to the workers: {error}; open "
-                "files in __getitem__, and not in __init__"
-            ) from error
+    try:
+        pickling.dump({**set_up, **datasets}, file)
+    except (TypeError, NotImplementedError, pickle.PicklingError) as error:
+        raise InputError(
+            f"the data set cannot be sent to the workers: {error}; open "
+            "files in __getitem__, and not in __init__"
+        ) from error
+
+
+class Example(NamedTuple):
+    """Is one batch in the forms that PyTorch and a program get it in."""
+
+    # This is None if no DataLoader could make it.
+    own: Any
+    fields: Tensors
+    padded: Tensors
 
 
 class Datasets:
@@ -82,6 +91,8 @@ class Datasets:
         self.datasets = datasets
         self.padding: dict[FieldPath, Padding] = {}
         self.notes: list[str] = []
+        # The first batches all have these texts.
+        self.words: dict[FieldPath, str] = {}
         self.sample = self._first_sample()
 
     def _first_sample(self) -> Any:
@@ -100,8 +111,13 @@ class Datasets:
         """Returns the samples of an epoch."""
         return len(self.datasets["data"]) * max(self._patches, 1)
 
-    def for_workers(self, paths: Paths) -> tuple[dict[str, Any], list[str]]:
-        """Returns data sets with flat samples, and the values of --array for them."""
+    def for_workers(
+        self, paths: Paths, words: Mapping[FieldPath, str]
+    ) -> tuple[dict[str, Any], list[str]]:
+        """Returns data sets with flat samples, and the values of --array for them.
+
+        The step relies on these `words`.
+        """
         sample, datasets = self.sample, self.datasets
         if isinstance(sample, Mapping):
             is_flat = all(
@@ -139,9 +155,23 @@ class Datasets:
             item = seeded[index]
             yield from item if fields.count_patches(item) else [item]
 
-    def padding_example(self, paths: Paths) -> tuple[Tensors, Tensors] | None:
-        """Returns the shortest batch without and with its padding, if any has that."""
-        return None
+    def examples(self, paths: Paths, count: int, size: int) -> list[Example]:
+        """Returns the first batches for a rehearsal, with `size` rows each."""
+        seeded, found = SeededDataset(self.datasets["data"]), []
+        flat = flattener(paths)(None).flat
+        leaves = (each for _, each in leaves_in(self.sample))
+        # PyTorch would transpose a list of numbers, such as tokens.
+        is_collatable = not any(isinstance(each, list) for each in leaves)
+        for start in range(1, 1 + count * size, size):
+            with keeping_globals():
+                items = [seeded[(start + i) % len(seeded)] for i in range(size)]
+            samples = [x[0] if self._patches else x for x in items]
+            own = None
+            with contextlib.suppress(TypeError):
+                own = default_collate(samples) if is_collatable else None
+            rows = stacked(list(map(flat, samples)))
+            found.append(Example(own, rows, rows))
+        return found
 
 
 def stacked(rows: list[Any]) -> Tensors:

@@ -2,59 +2,47 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Finds the batch of a call of train(), and how many steps it asks for."""
 
-import decimal
-import os
-import re
-from collections.abc import Callable
-from pathlib import Path
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..errors import InputError
 from .datasets import Datasets
 
 
-def given_number(options: dict[str, Any], key: str) -> int | None:
-    """Returns a number from the options, or else from their config file."""
-    if key in options:
-        return _whole(options[key])
-    config = Path(options.get("config", os.devnull))
-    entry = rf"""(?m)(?:^|[{{,])\s*["']?{key}["']?\s*:\s*["']?(\d[\w.+]*)"""
-    found = re.search(entry, config.read_text("utf-8-sig", "replace"))
-    return _whole(found[1]) if found else None
-
-
-def _whole(value: Any) -> int:
-    """The command also takes 1e4 and 10,000."""
-    return int(decimal.Decimal(re.sub(r"[,\s_']", "", str(value))))
-
-
 class Extent:
     """Completes `options` with what the data say."""
 
-    def __init__(self, data: Datasets, options: dict[str, Any]) -> None:
+    def __init__(
+        self, data: Datasets, options: dict[str, Any], accumulation: int
+    ) -> None:
+        """A step joins `accumulation` batches of a DataLoader by default."""
         self._data, self._options = data, options
-        self.batch = given_number(options, "batch") or data.batch or 1
+        self.batch: int = options.setdefault(
+            "batch", data.batch * accumulation or 1
+        )
         if data.batch and (
             self.batch != data.batch if data.shared else self.batch % data.batch
         ):
             raise InputError(
-                f"batch={self.batch}, but the DataLoader makes batches of "
-                f"{data.batch}; leave it out"
-                + ", or give a multiple"
-                * (not data.shared)
+                f"a step has {self.batch} samples, but the DataLoader makes "
+                f"batches of {data.batch}"
+                + (
+                    ", which cannot be joined, since each has a number of its "
+                    "own; give the DataLoader the whole batch, and micro_batch="
+                    if data.shared
+                    else "; leave out batch=, or give a multiple"
+                )
             )
-        if data.batch or "config" not in options:
-            options.setdefault("batch", self.batch)
-        if data.workers and given_number(options, "workers") is None:
-            options["workers"] = data.workers
-        self._steps = given_number(options, "steps")
-        self._epochs = given_number(options, "epochs")
+        if data.workers:
+            options.setdefault("workers", data.workers)
+        self._steps: int | None = options.get("steps")
+        self._epochs: int | None = options.get("epochs")
         if self._steps is None and self._epochs is None:
             self._epochs = 1
         # This stays 0 where nothing happens by epochs, so that no stream is counted.
         self.per_epoch = 0
 
-    def count_epoch(self, is_needed: bool = False) -> None:
+    def count_epoch(self, is_needed: bool = False) -> int:
         options = self._options
         is_implied = {"early_stopping", "best_metric"} & set(
             options
@@ -62,6 +50,28 @@ class Extent:
         evaluates = options.get("eval_every", is_implied and "epoch") == "epoch"
         if is_needed or evaluates or self._epochs is not None:
             self.per_epoch = max(1, self._data.count_samples() // self.batch)
+        return self.per_epoch
+
+    def fits(self, data: Datasets) -> bool:
+        """True if other data give the same steps and epochs."""
+        if data.batch != self._data.batch:
+            return False
+        is_counted = self.per_epoch or not data.batch
+        return not is_counted or (
+            data.count_samples() == self._data.count_samples()
+        )
+
+    def describe(self) -> Iterator[str]:
+        if not self._data.batch or self.batch == self._data.batch:
+            return
+        joined = self.batch // self._data.batch
+        yield f"step      joins {joined} batches of the DataLoader"
+        samples = self._data.count_samples() if self.per_epoch else 0
+        if rest := samples // self._data.batch % joined:
+            yield (
+                f"note: the last {rest} batch(es) of each epoch fill no step, "
+                "and are left out"
+            )
 
     def last_step(self) -> int:
         self.count_epoch()

@@ -3,25 +3,22 @@
 """Trains a torch.nn.Module with one call, whose arguments are checked here."""
 
 import contextlib
-import inspect
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 import torch
 
 from .. import driver
+from ..devices.host import on_host
 from ..errors import InputError
-from ..staging import scratch_in
-from . import lightning
+from . import lightning, wrappers
 from .binding import Loss
 from .call import Call
-from .data_loaders import open_data
-from .extent import Extent, given_number
+from .callbacks import Callback, Callbacks
 from .optimization import Optimization, as_list
 from .padding import Wishes
 from .schedulers import Scheduler
-from .step import Recipe
+from .script import Script
 
 
 def train(
@@ -37,8 +34,9 @@ def train(
     max_length: int | Mapping[Any, int] | None = None,
     pad_values: Mapping[Any, float] | None = None,
     compute_metrics: Callable[[Any], Mapping[str, float]] | None = None,
-    on_epoch_end: Callable[[torch.nn.Module, dict[str, Any]], object]
-    | None = None,
+    on_epoch_end: Callback | None = None,
+    on_step_end: Callback | None = None,
+    callback_every: int | None = None,
     keep_modes: bool = False,
     rehearse: bool = True,
     **options: Any,
@@ -52,18 +50,21 @@ def train(
     module's weights, unless `run_dir` names the old one.
 
     Args:
-        module: It is exported as `export` does it.
+        module: It is exported as `export` does it. This and the other objects
+            may be on a GPU, and inside the wrappers of Accelerate or DDP.
         dataset: A map-style data set. A sample is a tuple of the arguments of
             `forward` and then the target, or a dict of these. With `step`, it is
             any nesting of tuples, lists, dicts and dataclasses. Or it is a
-            DataLoader or a stream, whose batch is that of all ranks together.
+            DataLoader, a stream or another iterable of batches, whose batch is
+            that of all ranks together.
         loss: A name that `--loss` takes, or a function of the module's output and
             the target. It returns the loss, or a dict with "loss" and metrics.
             Default: "cross_entropy".
         eval_data: A data set like the first.
         step: In place of `loss`, a function of the module and the batch, or of the
-            batch alone. It returns what a loss function does. Default: the
-            module's `training_step`, if it has one.
+            batch alone. It returns what a loss function does. Its further
+            parameters `step` and `epoch` get the counts of those that are done.
+            Default: the module's `training_step`, if it has one.
         optimizer: An object of torch.optim, a list of these for disjoint
             parameters, or a name that `--optimizer` takes. An object brings its
             groups and its state, and gets the new state back.
@@ -76,10 +77,13 @@ def train(
         pad_values: What fields are padded with. Default: as the loader pads them.
         compute_metrics: A function of all predictions and labels of an evaluation,
             as in transformers. It returns a dict of numbers.
-        on_epoch_end: A function of the module, which has the weights of the
-            epoch, and of the latest metrics.
+        on_epoch_end: A function of the module and the latest metrics. The
+            module, the optimizer and the scheduler are as after the epoch, and
+            the run follows what the function changes.
+        on_step_end: Such a function for the end of some steps.
+        callback_every: The number of steps between its calls.
         keep_modes: True skips `module.train()`.
-        rehearse: False skips the comparison with eager PyTorch before a new run.
+        rehearse: False skips the comparison with the script's loop before a new run.
         options: The flags of `partita train`, with underscores: `batch=2`,
             `no_shuffle=True`, `hosts=["a", "b"]`. `strict=False` only warns of
             what a graph cannot keep, such as NumPy's draws.
@@ -91,103 +95,103 @@ def train(
     Raises:
         InputError: The module, the data or an option cannot be used, or the
             compiled step is not PyTorch's.
-        RuntimeError: The run has failed; the module is unchanged, or as
-            `on_epoch_end` has last seen it.
+        RuntimeError: The run has failed; the module is unchanged, or as a
+            callback has last seen it.
+        SystemExit: SIGTERM has stopped the run, which has saved a checkpoint.
     """
     if step is not None and not callable(step):
         raise TypeError(f"step={step!r} is no function; did you mean 'steps'?")
-    if step is not None and loss is not None:
-        raise InputError(
-            "step and loss exclude each other; the step has a loss"
-        )
-    options = {key: each for key, each in options.items() if each is not None}
-    is_lightning = (
-        step is None and loss is None and lightning.has_training_step(module)
-    )
-    if is_lightning:
-        step = lightning.step
-    if loss is None:
-        loss = "output:loss" if step else "cross_entropy"
-    options["loss"] = loss if isinstance(loss, str) else "output:loss"
+    keywords = {key: each for key, each in options.items() if each is not None}
     if isinstance(optimizer, str):
         if scheduler is not None:
             raise InputError(
                 "a scheduler needs an optimizer object, and not its name"
             )
-        options["optimizer"], optimizer = optimizer, None
-    evaluates = eval_data is not None or bool(options.get("validation_split"))
-    _check_functions(compute_metrics, on_epoch_end, evaluates)
+        keywords["optimizer"], optimizer = optimizer, None
+    if isinstance(loss, str):
+        keywords["loss"] = loss
+    resolved = driver.resolve(keywords, eval_data is not None)
+    options = dict(resolved.values)
+    evaluates = eval_data is not None or "validation_split" in options
+    callbacks = Callbacks(
+        compute_metrics, on_epoch_end, on_step_end, callback_every
+    )
+    callbacks.check(evaluates)
     if on_epoch_end and evaluates:
         options.setdefault("eval_every", "epoch")
-    driver.check_options(
-        {k: x for k, x in options.items() if k != "validation_split"}, evaluates
-    )
 
-    wishes = Wishes(
-        max_length,
-        pad_values,
-        None if "batch" in options else given_number(options, "steps"),
+    # The door: nothing behind it knows a wrapper or a GPU.
+    wrappers.refuse_several_processes()
+    inner = wrappers.inner_module(module)
+    given = [*as_list(optimizer), *as_list(scheduler), dataset]
+    dataset, eval_data = map(wrappers.inner_data, (dataset, eval_data))
+    optimizers = list(map(wrappers.inner_optimizer, as_list(optimizer)))
+    steppers = list(map(wrappers.inner_scheduler, as_list(scheduler)))
+    schedulers = _schedulers(steppers, as_list(scheduler_interval))
+    is_lightning = (
+        step is None
+        and loss is None
+        and "loss" not in options
+        and lightning.has_training_step(inner)
     )
-    data = open_data(dataset, eval_data, options, wishes)
-    extent = Extent(data, options)
+    loss = _choose_loss(loss, bool(step) or is_lightning, options)
+    code = {"module": module, "step": step, "loss": loss}
     with contextlib.ExitStack() as stack:
-        optimizers = as_list(optimizer)
-        schedulers = _schedulers(
-            as_list(scheduler), as_list(scheduler_interval)
+        stack.enter_context(wrappers.bypassed(code, steppers))
+        others = {"optimizers": optimizers, "schedulers": steppers}
+        data = {"data": dataset, "eval_data": eval_data}
+        placement = stack.enter_context(on_host(code | others | data))
+        accumulation = wrappers.accumulation_of(given)
+        steps = None if "batch" in options else options.get("steps")
+        script = Script(
+            inner,
+            module,
+            dataset,
+            eval_data,
+            loss,
+            step,
+            callbacks,
+            Wishes(max_length, pad_values, steps and steps * accumulation),
+            keep_modes,
+            placement,
+            options,
+            accumulation,
         )
         if is_lightning:
+            script.step = lightning.step_of(inner, script.progress)
             stack.enter_context(
-                lightning.without_trainer(module, **extent.as_trainer())
+                lightning.without_trainer(
+                    inner, script.progress, **script.extent.as_trainer()
+                )
             )
             is_chosen = (
                 optimizers or schedulers or {"optimizer", "lr"} & set(options)
             )
-            if hasattr(module, "configure_optimizers") and not is_chosen:
-                optimizers, schedulers = lightning.configure(module, options)
-        recipe, optimization = Recipe(module, data.sample, loss, step), None
-        recipe.shared = set(data.shared)
+            if hasattr(inner, "configure_optimizers") and not is_chosen:
+                optimizers, schedulers = lightning.configure(inner, options)
         if optimizers or schedulers:
-            optimization = Optimization(module, optimizers, schedulers)
-            optimization.complete(options, evaluates)
-            recipe.optimized = optimization.parameter_ids()
-        extent.count_epoch(
+            script.objects = Optimization(inner, optimizers, schedulers)
+            script.objects.complete(options, resolved.groups, evaluates)
+        script.extent.count_epoch(
             bool(on_epoch_end) or any(x.counts_epochs for x in schedulers)
         )
-        # Files move from here to the run directory, so both are on one file system.
-        scratch = stack.enter_context(
-            scratch_in(Path(options.get("run_dir", ".")))
-        )
-        call = Call(
-            recipe,
-            data,
-            options,
-            extent,
-            keep_modes,
-            scratch,
-            optimization,
-            compute_metrics,
-            on_epoch_end,
-        )
-        return call.run(rehearse)
+        return Call(script, keywords, resolved, rehearse).run()
 
 
-def _check_functions(
-    compute_metrics: Any, on_epoch_end: Any, evaluates: bool
-) -> None:
-    """A wrong argument would else show only after the first epoch."""
-    for name, function, takes in (
-        ("compute_metrics", compute_metrics, ["(predictions, labels)"]),
-        ("on_epoch_end", on_epoch_end, ["module", "metrics"]),
+def _choose_loss(
+    given: Loss | None, has_step: bool, options: dict[str, Any]
+) -> Loss:
+    """Leaves the value of --loss in `options`. A function wins over a file."""
+    if has_step and (
+        given or options.get("loss", "output:loss") != "output:loss"
     ):
-        try:
-            if function is not None:
-                inspect.signature(function).bind(*takes)
-        except TypeError:
-            raise TypeError(
-                f"{name} must be a function({', '.join(takes)})"
-            ) from None
-    if compute_metrics and not evaluates:
-        raise InputError("compute_metrics needs eval_data")
+        raise InputError(
+            "step and loss exclude each other; the step has a loss"
+        )
+    if has_step or callable(given):
+        options["loss"] = "output:loss"
+    name: str = options.setdefault("loss", "cross_entropy")
+    return given if callable(given) else name
 
 
 def _schedulers(given: list[Any], intervals: list[str]) -> list[Scheduler]:

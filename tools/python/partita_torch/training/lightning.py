@@ -3,13 +3,15 @@
 """Takes the step, the optimizers and the schedulers from a Lightning module."""
 
 import contextlib
+import functools
 import warnings
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, NoReturn
+from typing import Any
 
 from ..errors import InputError
 from .binding import Parameters
 from .optimization import as_list
+from .progress import Progress
 from .schedulers import Scheduler
 
 # These hooks change what is trained, and only Lightning's loop calls them.
@@ -36,36 +38,27 @@ def has_training_step(module: Any) -> bool:
     return bool(_overridden(module, ["training_step"]))
 
 
-class _BatchIndex:
-    def _refuse(self, *_: object) -> NoReturn:
-        raise InputError(
-            "training_step uses the index of its batch, but all compiled steps "
-            "are alike; count in a buffer, or log in on_epoch_end="
-        )
-
-    __bool__ = __eq__ = __index__ = __mod__ = __floordiv__ = __truediv__ = (
-        _refuse
-    )
-    __lt__ = __le__ = __gt__ = __ge__ = __add__ = __radd__ = __mul__ = (
-        __rmul__
-    ) = _refuse
-
-
 class _Trainer:
-    """Tells the length of the run. Without a trainer, the epoch would read as 0."""
+    """Tells the length of the run, and how far it is."""
 
-    def __init__(self, **answers: Callable[[], int]) -> None:
-        self._answers = answers
+    def __init__(
+        self, progress: Progress, **answers: Callable[[], int]
+    ) -> None:
+        counts = {"global_step": "steps", "current_epoch": "epochs"}
+        self._answers = answers | {
+            name: functools.partial(progress.count, kind)
+            for name, kind in counts.items()
+        }
 
-    def __getattr__(self, name: str) -> int:
+    def __getattr__(self, name: str) -> Any:
+        if name in vars(self).get("_answers", ()):
+            return self._answers[name]()
         if name.startswith("_"):
             raise AttributeError(name)
-        if name not in self._answers:
-            raise InputError(
-                f"the module reads its trainer's {name}, which a compiled step "
-                "lacks; count in a buffer, or use a scheduler"
-            )
-        return self._answers[name]()
+        raise InputError(
+            f"the module reads its trainer's {name}, which a compiled step "
+            "lacks; count in a buffer, or use a scheduler"
+        )
 
 
 def _log_nothing(*_args: object, **_kwargs: object) -> None:
@@ -74,7 +67,7 @@ def _log_nothing(*_args: object, **_kwargs: object) -> None:
 
 @contextlib.contextmanager
 def without_trainer(
-    module: Any, **answers: Callable[[], int]
+    module: Any, progress: Progress, **answers: Callable[[], int]
 ) -> Iterator[None]:
     if not getattr(module, "automatic_optimization", True):
         raise InputError(
@@ -94,7 +87,7 @@ def without_trainer(
         )
     members = vars(module)
     stand_ins = {
-        "_trainer": _Trainer(**answers),
+        "_trainer": _Trainer(progress, **answers),
         "log": _log_nothing,
         "log_dict": _log_nothing,
     }
@@ -110,10 +103,15 @@ def without_trainer(
         members.update(before)
 
 
-def step(module: Any, batch: Any) -> Any:
+def step_of(module: Any, progress: Progress) -> Callable[[Any], Any]:
     takes = Parameters(module.training_step)
     has_index = len(takes.names) > 1 or takes.takes_more
-    return module.training_step(batch, *[_BatchIndex()] * has_index)
+    return functools.partial(_step, module, progress, has_index)
+
+
+def _step(module: Any, progress: Progress, has_index: bool, batch: Any) -> Any:
+    index = [progress.count("batches")] if has_index else []
+    return module.training_step(batch, *index)
 
 
 def configure(

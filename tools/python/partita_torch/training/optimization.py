@@ -3,9 +3,10 @@
 """Hands a script's optimizers and schedulers to a run, and gives them its end."""
 
 import contextlib
-import json
+import copy
+import dataclasses
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,20 +14,15 @@ import safetensors.torch
 
 from ..digests import digest_of
 from ..errors import InputError
+from ..exporting.snapshot import Snapshot, paths_in
+from ..rehearsal.outcome import Tensors
 from . import plateau
-from .optimizers import Group, check, count_updates, groups_of
+from .optimizers import Group, check, count_updates, groups_of, is_state
 from .runs import Run
 from .schedule_table import ScheduleTable
 from .schedulers import Scheduler, on_copies, stepping
 
 TABLE, STATE = "schedule.csv", "optimizer.safetensors"
-# The objects say all that these options would.
-_OF_OPTIMIZERS = (
-    "lr group weight_decay momentum nesterov beta1 beta2 eps alpha centered rho "
-    "lr_decay initial_accumulator_value no_nesterov update_rms ns_steps ns_a ns_b "
-    "ns_c ns_eps beta2_decay eps1 eps2 clip_threshold schedule_table optimizer_state"
-).split()
-_OF_SCHEDULERS = "lr_schedule", "warmup", "min_lr", "lr_gamma", "schedule_steps"
 _MOST_SCHEDULED_STEPS = 10_000_000
 
 
@@ -34,6 +30,16 @@ def as_list(given: Any) -> list[Any]:
     if given is None:
         return []
     return list(given) if isinstance(given, list | tuple) else [given]
+
+
+@dataclasses.dataclass
+class Position:
+    """The objects have seen so much of the run already."""
+
+    step: int = 0
+    reductions: int = 0
+    # Loss scaling skips some steps. Version 0.3.0 did not note this count.
+    updates: int | None = None
 
 
 class Optimization:
@@ -50,8 +56,8 @@ class Optimization:
                 "a scheduler needs its own optimizer object as optimizer="
             )
         check(self.optimizers)
-        self._plateaus = [each.own for each in schedulers if each.is_plateau]
-        if self._plateaus and not len(self._plateaus) == len(schedulers) == len(
+        self.plateaus = [each.own for each in schedulers if each.is_plateau]
+        if self.plateaus and not len(self.plateaus) == len(schedulers) == len(
             self.optimizers
         ):
             raise InputError(
@@ -59,8 +65,7 @@ class Optimization:
             )
         self.groups: list[Group] = []
         self.table = ScheduleTable()
-        # The objects have seen so many steps of the run already.
-        self._done = self._reductions = 0
+        self.position = Position()
         self._last = self._per_epoch = 0
 
     def parameter_ids(self) -> set[int]:
@@ -69,24 +74,36 @@ class Optimization:
         )
         return {id(each) for group in groups for each in group["params"]}
 
-    def complete(self, options: dict[str, Any], evaluates: bool) -> None:
-        """Adds the options that do not depend on the run."""
-        for key in (*_OF_OPTIMIZERS, *_OF_SCHEDULERS * bool(self.schedulers)):
-            if key in options:
+    def complete(
+        self, options: dict[str, Any], kinds: Mapping[str, str], evaluates: bool
+    ) -> None:
+        """Adds the options that do not depend on the run.
+
+        `kinds` has the group of each option. The objects say all that the options
+        of two groups would.
+        """
+        replaced = ["optimizer", *["schedule"] * bool(self.schedulers)]
+        for key in options:
+            if kinds.get(key) in replaced:
                 raise InputError(
                     f"{key}= and the optimizer or scheduler object exclude each other"
                 )
+        if "unfreeze" in options:
+            raise InputError(
+                "unfreeze= trains parameters that the optimizer lacks; call "
+                "requires_grad_() on them, and give them to the optimizer"
+            )
         if "lora" in options:
             raise InputError(
                 "lora= adds parameters that the optimizer lacks; add the adapters "
                 "to the module first, or give the optimizer by its name"
             )
-        if self._plateaus and not evaluates:
+        if self.plateaus and not evaluates:
             raise InputError(
                 "ReduceLROnPlateau follows an evaluation; give eval_data"
             )
-        if self._plateaus:
-            options |= plateau.options_of(self._plateaus, options)
+        if self.plateaus:
+            options |= plateau.options_of(self.plateaus, options)
 
     def fingerprint(self) -> list[str]:
         """Returns digests of how far the objects have come, and of their settings."""
@@ -106,73 +123,37 @@ class Optimization:
             settings.append((each.name, each.interval, numbers))
         return [digest_of([repr(ages)]), digest_of([repr(settings)])]
 
-    def find_groups(self, names: Mapping[int, str]) -> None:
-        self.groups = groups_of(self.optimizers, names)
+    def find_groups(self, trained: Tensors) -> None:
+        """`trained` has the tensors that the program trains, by their names."""
+        check(self.optimizers)
+        self.groups = groups_of(self.optimizers, trained)
         if not self.groups:
             raise InputError(
                 "the optimizer has no parameter that the step trains; make it "
                 "from the parameters of this module, and not of a copy"
             )
+        for name in trained:
+            if set(name) & set("*?"):
+                raise InputError(
+                    f"the parameter '{name}' cannot get a group of its own, since "
+                    "* and ? in a name stand for others too; rename it"
+                )
 
     def belongs_to(self, run: Run) -> bool:
-        notes = run.notes.get("optimizer", {})
+        notes = run.notes.optimizer or {}
         return self.fingerprint() in (notes.get("start"), notes.get("result"))
 
-    def plan(
-        self, resumed: Run | None, last: int, per_epoch: int
-    ) -> dict[str, Any]:
-        """Fills the table up to step `last`, and returns the call's notes."""
-        self._last, self._per_epoch = last, per_epoch
-        notes = (
-            self._continue(resumed)
-            if resumed
-            else {"start": self.fingerprint()}
-        )
-        # The program reduces the rates that the run began with.
-        if self._done and (self._plateaus or self._done >= last):
-            return notes
-        if last > _MOST_SCHEDULED_STEPS and not all(
-            x.counts_epochs or x.is_plateau for x in self.schedulers
-        ):
-            raise InputError(
-                f"a scheduler runs ahead for at most {_MOST_SCHEDULED_STEPS} steps, "
-                f"and the run has {last}; give fewer, or lr_schedule="
-            )
-        with self.running_ahead() as changes:
-            for done in changes:
-                row = {
-                    k: x
-                    for each in self.groups
-                    for k, x in each.scheduled().items()
-                }
-                if not done:
-                    row |= {
-                        f"prior_updates.{x.number}": x.prior_updates
-                        for x in self.groups
-                    }
-                self.table.add(done + 1, row | {"lr": row["lr.1"]})
-        self._check_table()
-        return notes
+    def locate_in(self, run: Run) -> dict[str, Any]:
+        """Finds how far the objects are in a run, and returns its notes on them.
 
-    @contextlib.contextmanager
-    def running_ahead(self) -> Iterator[Iterator[int]]:
-        with on_copies(
-            self.schedulers, self.optimizers, self._module
-        ) as copies:
-            yield stepping(
-                copies,
-                self.optimizers,
-                range(self._done, self._last),
-                self._per_epoch,
-            )
-
-    def _continue(self, run: Run) -> dict[str, Any]:
-        """A new process has the objects as they were at the start of the run."""
+        A new process has the objects as they were at the start.
+        """
         now = self.fingerprint()
-        notes: dict[str, Any] = run.notes.get("optimizer", {"start": now})
+        notes: dict[str, Any] = run.notes.optimizer or {"start": now}
         if now != notes["start"] and now[:1] == notes.get("result", [])[:1]:
-            self._done, self._reductions = notes["step"], notes["reductions"]
-            self.table = ScheduleTable.read(run.accepted() / TABLE, self._done)
+            self.position = Position(
+                notes["step"], notes["reductions"], notes.get("updates")
+            )
         elif now[0] != notes["start"][0]:
             raise InputError(
                 f"the optimizer is neither as the run '{run.directory}' began nor as "
@@ -180,11 +161,61 @@ class Optimization:
             )
         return notes
 
+    def plan(
+        self, earlier: Path | None, last: int, per_epoch: int, step: Any
+    ) -> list[str]:
+        """Fills the table up to step `last`, after the rows in folder `earlier`.
+
+        Returns what the schedulers change of all that the module `step` reaches.
+        """
+        self._last, self._per_epoch = last, per_epoch
+        done, changed = self.position.step, []
+        self.table = ScheduleTable()
+        if earlier and done:
+            self.table = ScheduleTable.read(earlier / TABLE, done)
+        # The program reduces the rates that the run began with.
+        if not (self.table.steps and (self.plateaus or done >= last)):
+            changed = self._run_ahead(step)
+        updates = self.position.updates if done else 0
+        for each in self.groups if updates is not None else ():
+            prior = each.updates_before(updates or 0)
+            self.table.fill(f"prior_updates.{each.number}", prior)
+        self._check_table()
+        return changed
+
+    def _run_ahead(self, step: Any) -> list[str]:
+        if self._last > _MOST_SCHEDULED_STEPS and not all(
+            x.counts_epochs or x.is_plateau for x in self.schedulers
+        ):
+            raise InputError(
+                f"a scheduler runs ahead for at most {_MOST_SCHEDULED_STEPS} steps, "
+                f"and the run has {self._last}; give fewer, or lr_schedule="
+            )
+        steps = range(self.position.step, self._last)
+        start = Snapshot({"": step})
+        versions = {n: _version(x) for n, x in start.tensors().items()}
+        with on_copies(self.schedulers, self.optimizers, self._module) as twins:
+            for done in stepping(
+                twins, self.optimizers, steps, self._per_epoch
+            ):
+                row = {
+                    k: x for y in self.groups for k, x in y.scheduled().items()
+                }
+                first = done + 1 if self.table.steps else 1
+                self.table.add(first, row | {"lr": row["lr.1"]})
+            changed = paths_in(start.edits())
+        start.restore()
+        changed += (
+            n for n, x in start.tensors().items() if _version(x) != versions[n]
+        )
+        # A step cannot read a rate unnoticed, though it may reach the groups.
+        return [x for x in changed if not x.endswith("['lr']")]
+
     def _check_table(self) -> None:
         for name, column in self.table.values.items():
             limit = 1 if name.startswith(("momentum", "beta")) else float("inf")
             for step, value in zip(self.table.steps, column, strict=True):
-                if not 0 <= value < limit:
+                if not (0 <= value < limit or name.startswith("prior")):
                     what, _, number = name.partition(".")
                     raise InputError(
                         f"{what} of group {number or 1} is {value} in step {step}"
@@ -229,14 +260,29 @@ class Optimization:
             self._per_epoch > 1 and 0 < span <= self._last // self._per_epoch
         )
 
+    def only_of(self, names: Collection[str]) -> "Optimization":
+        """Returns the same translation for some of the parameters."""
+        twin = copy.copy(self)
+        twin.groups = [copy.copy(each) for each in self.groups]
+        for each in twin.groups:
+            every = each.parameters.items()
+            each.parameters = {n: x for n, x in every if n in names}
+        return twin
+
+    def state(self) -> Tensors:
+        return {k: x for each in self.groups for k, x in each.state().items()}
+
+    def state_in_place_of(self, old: Tensors) -> Tensors:
+        """Returns the state, with zeros for what it has lost of an `old` one."""
+        zeros = {n: x.zero_() for n, x in old.items() if is_state(n)}
+        return zeros | self.state()
+
     def write(self, folder: Path, is_new: bool) -> None:
         self.table.write(folder / TABLE)
         if not is_new:
             return
-        state = {
-            k: x for group in self.groups for k, x in group.state().items()
-        }
-        notes = plateau.metadata_of(self._plateaus[0]) if self._plateaus else {}
+        state = {name: x for name, x in self.state().items() if x.any()}
+        notes = plateau.metadata_of(self.plateaus[0]) if self.plateaus else {}
         if state or notes:
             safetensors.torch.save_file(state, folder / STATE, notes)
 
@@ -256,25 +302,49 @@ class Optimization:
             options["optimizer_state"] = (folder / STATE).absolute()
         return options
 
-    def take_result(self, checkpoint: Path) -> dict[str, Any]:
-        """Leaves the objects as a loop would, and returns further notes."""
-        index = json.loads((checkpoint / "index.json").read_text())
-        tensors = safetensors.torch.load_file(checkpoint / STATE)
-        for group in self.groups if index["updates"] else ():
+    def take_state(self, folder: Path, updates: int) -> list[str]:
+        """`folder` has the state after so many updates of the run.
+
+        Returns the names of the states that belong to no group.
+        """
+        tensors = safetensors.torch.load_file(folder / STATE) if updates else {}
+        for group in self.groups:
             prior = self.table.values.get(f"prior_updates.{group.number}", [0])
-            group.take_state(tensors, int(prior[0]) + index["updates"])
-        steps = range(self._done, index["step"] + 1)
+            group.take_state(tensors, int(prior[0]) + updates)
+        return list(filter(is_state, tensors))
+
+    def catch_up(
+        self, folder: Path, index: Mapping[str, Any], goes_on: bool
+    ) -> dict[str, Any]:
+        """Leaves the objects as a loop would, and returns notes for the run.
+
+        `index` has the counters of the state in `folder`, as a checkpoint does.
+        """
+        is_behind = index["step"] != self.position.step
+        if is_behind and (rest := self.take_state(folder, index["updates"])):
+            raise RuntimeError(
+                f"'{rest[0]}' of '{folder / STATE}' belongs to no parameter of "
+                "the optimizer; this is a fault of Partita, please report it"
+            )
+        steps = range(self.position.step, index["step"] + 1)
         # Only the call after the last step has not been tried, and no run needs it.
         with contextlib.suppress(InputError):
             for _ in stepping(
-                self.schedulers, self.optimizers, steps, self._per_epoch
+                self.schedulers,
+                self.optimizers,
+                steps,
+                self._per_epoch,
+                goes_on,
             ):
                 pass
         state = index.get("plateau", {})
-        for each in self._plateaus if state else ():
-            plateau.take_state(each, state, self._reductions)
-        return {
-            "result": self.fingerprint(),
-            "step": index["step"],
-            "reductions": state.get("reductions", 0),
-        }
+        for each in self.plateaus if state else ():
+            plateau.take_state(each, state, self.position.reductions)
+        self.position = Position(
+            index["step"], state.get("reductions", 0), index["updates"]
+        )
+        return {"result": self.fingerprint()} | vars(self.position)
+
+
+def _version(tensor: Any) -> int:
+    return 0 if tensor.is_inference() else int(tensor._version)

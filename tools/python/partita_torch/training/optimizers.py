@@ -219,22 +219,26 @@ class Group:
             )
 
     def state(self) -> Tensors:
-        """Returns the state by its names in a checkpoint, without what is all 0."""
+        """Returns the state by its names in a checkpoint."""
         return {
             stored: as_real(value).float().contiguous()
             for name, each in self.parameters.items()
             for key, stored in self._names_of_states(name)
             if (value := self.optimizer.state.get(each, {}).get(key))
             is not None
-            if value.any()
         }
 
+    def updates_before(self, updates: int) -> int:
+        """Returns the age that the state had, `updates` of the run ago."""
+        return (self.prior_updates - updates) * self._kind.counts_steps
+
     def take_state(self, tensors: Tensors, updates: int) -> None:
+        """Takes its own out of `tensors`."""
         for name, each in self.parameters.items():
             for key, stored in self._names_of_states(name):
                 if stored not in tensors:
                     continue
-                value, state = tensors[stored], self.optimizer.state[each]
+                value, state = tensors.pop(stored), self.optimizer.state[each]
                 if each.is_complex():
                     value = torch.view_as_complex(value.float())
                 # Fused kernels expect the strides of the parameter.
@@ -246,29 +250,37 @@ class Group:
                 )
                 state[key] = place.copy_(value)
                 if self._kind.counts_steps:
-                    is_on_device = any(
-                        map(self.settings.get, ("fused", "capturable"))
-                    )
-                    device = each.device if is_on_device else "cpu"
-                    state["step"] = torch.tensor(float(updates), device=device)
+                    state["step"] = torch.tensor(float(updates))
+
+
+def is_state(stored: str) -> bool:
+    """False for the other tensors of a checkpoint's file, such as averages."""
+    every = (x for kind in _KINDS.values() for x in kind.states.split())
+    return stored.rpartition(".")[2] in (x.rpartition(":")[2] for x in every)
 
 
 def count_updates(optimizer: Any, parameter: torch.Tensor) -> int:
     return int(optimizer.state.get(parameter, {}).get("step", 0))
 
 
-def groups_of(optimizers: list[Any], names: Mapping[int, str]) -> list[Group]:
-    """`names` has the trained parameters by their ids."""
-    groups: list[Group] = []
+def groups_of(optimizers: list[Any], trained: Tensors) -> list[Group]:
+    names = {each: name for name, each in trained.items()}
+    oldest: list[tuple[Any, ...]] = []
+    younger: list[tuple[Any, ...]] = []
     for optimizer in optimizers:
         for settings in optimizer.param_groups:
             by_age: dict[int, Tensors] = {}
-            for each in settings["params"]:
-                if id(each) in names:
-                    age = count_updates(optimizer, each)
-                    by_age.setdefault(age, {})[names[id(each)]] = each
-            for age, members in by_age.items():
-                groups.append(
-                    Group(optimizer, settings, len(groups) + 1, age, members)
-                )
-    return groups
+            for each in filter(names.__contains__, settings["params"]):
+                age = count_updates(optimizer, each)
+                by_age.setdefault(age, {})[names[each]] = each
+            # A parameter without a gradient stays behind in age during a run,
+            # which must not give the later groups other numbers.
+            for i, age in enumerate(sorted(by_age, reverse=True)):
+                parts = optimizer, settings, age, by_age[age]
+                (younger if i else oldest).append(parts)
+    return [
+        Group(optimizer, settings, number, age, members)
+        for number, (optimizer, settings, age, members) in enumerate(
+            oldest + younger, 1
+        )
+    ]

@@ -7,15 +7,22 @@ and the run's config.yaml names that once the command has accepted the call.
 """
 
 import contextlib
+import dataclasses
+import fcntl
+import functools
 import itertools
 import json
-import re
 import shutil
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-_PREFIX = "call-"
+from .. import driver
+from ..errors import InputError
+
+_PREFIX, CHANGES = "call-", "changes-"
+_SECONDS_TO_SAVE = 20
 
 
 def _text_of(path: Path) -> str:
@@ -32,6 +39,50 @@ def _read(path: Path) -> dict[str, Any]:
         return {}
 
 
+@dataclasses.dataclass
+class Notes:
+    """Are what a call leaves in its folder. Most are digests."""
+
+    # These identify the call, its graph, and the call with other padded lengths.
+    call: str = ""
+    graph: str = ""
+    code: str | None = None
+    lengths: str | None = None
+    # These are of the weights in the export, and of those that the module got back.
+    start: str = ""
+    result: str = ""
+    # The export is in the folder of this name, and was made after so many steps.
+    model: str = ""
+    model_step: int = 0
+    # Version 0.2.0 had none.
+    seed: int | None = None
+    optimizer: dict[str, Any] | None = None
+    # This folder has what callbacks have changed. A new process of the script
+    # arrives without that, and so with the `call` and the `start` in `first`.
+    changes: str = ""
+    first: dict[str, str] = dataclasses.field(default_factory=dict)
+
+    @staticmethod
+    def read(folder: Path) -> "Notes":
+        known = {each.name for each in dataclasses.fields(Notes)}
+        found = _read(folder / "call.json")
+        return Notes(**{key: found[key] for key in known & found.keys()})
+
+    def write(self, folder: Path) -> None:
+        (folder / "call.new").write_text(json.dumps(vars(self)))
+        (folder / "call.new").replace(folder / "call.json")
+
+
+@functools.lru_cache(maxsize=64)
+def _data_of(config: Path, _text: str) -> Path:
+    """Returns the --data of a run. Its text is an argument for the cache."""
+    with contextlib.suppress(InputError):
+        return Path(
+            driver.read_words([], {"config": config})[0].get("data", "")
+        )
+    return Path()
+
+
 class Run:
     """A run directory, and what its last accepted call has noted there."""
 
@@ -40,22 +91,34 @@ class Run:
         self._inputs = directory / "inputs"
 
     @property
-    def notes(self) -> dict[str, Any]:
-        """They have the seed, the folder of the model, and digests: of the call,
-        the graph, the weights at the start and those that the module got back."""
-        return _read(self.accepted() / "call.json")
+    def notes(self) -> Notes:
+        return Notes.read(self.accepted())
 
     def accepted(self) -> Path:
         """Returns the folder of the last call that the run has accepted."""
-        config = _text_of(self.directory / "config.yaml")
-        if found := re.search(rf"(?m)^data: .*({_PREFIX}\w+)/datasets", config):
-            return self._inputs / found[1]
+        config = self.directory / "config.yaml"
+        if text := _text_of(config):
+            name = _data_of(config.absolute(), text).parent.name
+            if name.startswith(_PREFIX):
+                return self._inputs / name
         # The config may be the user's own. Version 0.2.0 had no folder per call.
         calls = self._inputs.glob(f"{_PREFIX}*/call.json")
-        ended = [each for each in calls if "result" in _read(each)]
+        ended = [each for each in calls if Notes.read(each.parent).result]
         if not ended:
             return self._inputs
         return max(ended, key=lambda each: each.stat().st_mtime).parent
+
+    def wait_until_idle(self) -> None:
+        """The run of a script that was killed goes on until it has saved."""
+        deadline = time.monotonic() + _SECONDS_TO_SAVE
+        with (
+            contextlib.suppress(OSError),
+            (self.directory / ".partita/lock").open() as lock,
+        ):
+            while time.monotonic() < deadline:
+                with contextlib.suppress(BlockingIOError):
+                    return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                time.sleep(0.1)
 
     def is_finished(self) -> bool:
         return (
@@ -75,7 +138,7 @@ class Run:
     @contextlib.contextmanager
     def offering(self, scratch: Path) -> Iterator[Path]:
         """Moves a call's files into the run, and removes those that it drops."""
-        before = {self.accepted().name, self.notes.get("model", "")}
+        before = self._needed()
         folder = self._inputs / (_PREFIX + scratch.name.rpartition("-")[2])
         folder.mkdir(parents=True)
         try:
@@ -85,10 +148,12 @@ class Run:
         finally:
             configs = self.directory.glob("earlier/*/config.yaml")
             named = "".join(map(_text_of, configs))
-            needed = {self.accepted().name, self.notes.get("model")}
-            for name in {*before, folder.name} - needed:
-                if name.startswith(_PREFIX) and name not in named:
+            for name in {*before, folder.name} - self._needed():
+                if name.startswith((_PREFIX, CHANGES)) and name not in named:
                     shutil.rmtree(self._inputs / name, ignore_errors=True)
+
+    def _needed(self) -> set[str]:
+        return {self.accepted().name, self.notes.model, self.notes.changes}
 
     @staticmethod
     def all_of(name: str) -> list["Run"]:
@@ -112,9 +177,8 @@ class Run:
                 shutil.rmtree(directory, ignore_errors=True)
 
 
-def write_notes(folder: Path, notes: dict[str, Any]) -> None:
-    (folder / "call.new").write_text(json.dumps(notes))
-    (folder / "call.new").replace(folder / "call.json")
+def index_of(checkpoint: Path) -> dict[str, Any]:
+    return dict(json.loads((checkpoint / "index.json").read_text()))
 
 
 def read_metrics(path: Path) -> dict[str, Any]:

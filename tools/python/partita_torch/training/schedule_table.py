@@ -37,6 +37,10 @@ class ScheduleTable:
         for name, column in self.values.items():
             column.append(changes[name] if name in changes else column[-1])
 
+    def fill(self, name: str, value: float) -> None:
+        """Gives a column one value in all steps."""
+        self.values[name] = array.array("d", [value] * len(self.steps))
+
     def columns(self) -> list[str]:
         """A program has no code for a momentum or a decay that is always 0."""
         return sorted(

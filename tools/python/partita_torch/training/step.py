@@ -12,8 +12,10 @@ from torch import nn
 from ..errors import InputError
 from ..exporting.snapshot import Snapshot
 from ..workers import fields
-from .batches import FieldPath, children_of, fields_in, rebuild
+from .batches import FieldPath, children_of, fields_in, rebuild, spell
 from .binding import Binding, Loss, Parameters, bind
+from .progress import COUNTS, Progress
+from .unreadable import Unreadable, UnreadableText
 
 
 def _part_of(value: Any, path: FieldPath) -> Any:
@@ -48,7 +50,7 @@ class Step(nn.Module):  # type: ignore[misc]
         yield self._recipe.module
 
     def train(self, mode: bool = True) -> "Step":
-        for each in (*self._recipe.others.values(), self._recipe.module):
+        for each in (*self._recipe.others.values(), self._recipe.wrapped):
             each.train(mode)
         return self
 
@@ -65,9 +67,16 @@ class Recipe:
         sample: Any,
         loss: Loss,
         function: Callable[..., Any] | None,
+        progress: Progress,
+        wrapped: nn.Module,
     ) -> None:
+        """`wrapped` is the module as the script has given it."""
         self.module, self.sample = module, sample
         self.loss, self.function = loss, function
+        self.progress, self.wrapped = progress, wrapped
+        takes = Parameters(function).required if function else []
+        self._counts = {x: COUNTS[x] for x in takes[1:] if x in COUNTS}
+        self._takes_module = len(takes) - len(self._counts) > 1
         self.binding = (
             Binding({"": ()}, {}, [])
             if function
@@ -77,10 +86,17 @@ class Recipe:
         self.others: dict[str, nn.Module] = {}
         # These fields are one number for the whole batch, which each row repeats.
         self.shared: set[FieldPath] = set()
+        # All batches seem to have these texts, and the step uses those in `words`.
+        self.constant_words: Mapping[FieldPath, str] = {}
+        self.words: dict[FieldPath, str] = {}
+        self._missed_words: set[FieldPath] = set()
         # These are the ids of the optimizers' parameters, if the call has any.
         self.optimized: set[int] | None = None
         self.root = Step(self)
         self.paths = self._name_fields()
+        for kind in self._counts.values():
+            progress.want(kind)
+        self.learn()
 
     @property
     def loss_flag(self) -> str:
@@ -145,14 +161,59 @@ class Recipe:
             name += "_"
         self.others[name] = self.root._modules[name] = owner
 
-    def compute(self, values: tuple[torch.Tensor, ...]) -> Any:
-        tensors = dict(zip(self.inputs.values(), values, strict=True))
+    def learn(self) -> bool:
+        """Provides what a trace has missed. False if there was nothing."""
+        has_learnt = self.progress.learn() or bool(self._missed_words)
+        counter = self.progress.counter
+        if counter and counter not in self.others.values():
+            self.adopt("progress", counter)
+        while self._missed_words:
+            path = self._missed_words.pop()
+            self.words[path] = self.constant_words[path]
+        return has_learnt
+
+    def counter_names(self) -> set[str]:
+        """Returns the tensors of the step that are not the script's."""
+        counter = self.progress.counter
+        return {f"{n}.steps" for n, x in self.others.items() if x is counter}
+
+    def batch_of(self, inputs: Mapping[str, torch.Tensor]) -> Any:
+        """Gives the inputs of the graph the structure of a sample."""
+        tensors = {path: inputs[name] for name, path in self.inputs.items()}
         tensors |= {x: tensors[x][0] for x in tensors if x in self.shared}
-        batch, binding = rebuild(self.sample, tensors), self.binding
-        if self.function:
-            takes_module = len(Parameters(self.function).required) > 1
-            arguments = (self.module, batch) if takes_module else (batch,)
-            return _named(self.function(*arguments), "loss")
+        return rebuild(self.sample, tensors | self.words, self._unreadable)
+
+    def _unreadable(self, path: FieldPath) -> Unreadable:
+        is_word = path in self.constant_words
+
+        def explain() -> str:
+            self._missed_words |= {path} if is_word else set()
+            return (
+                f"the step uses {spell(path)}, which holds no numbers; turn it "
+                "into a tensor in the data set"
+            )
+
+        return (UnreadableText if is_word else Unreadable)(explain)
+
+    def compute(self, values: tuple[torch.Tensor, ...]) -> Any:
+        batch = self.batch_of(dict(zip(self.inputs, values, strict=True)))
+        counter = self.progress.counter
+        return self.call(batch, counter() if counter else None)
+
+    def call(self, batch: Any, done: torch.Tensor | None) -> Any:
+        """Calls the script's code for a batch, after so many steps."""
+        with self.progress.after(done):
+            if not self.function:
+                return self._call_loss(batch)
+            counts = {
+                name: self.progress.count(kind)
+                for name, kind in self._counts.items()
+            }
+            module = [self.wrapped] * self._takes_module
+            return _named(self.function(*module, batch, **counts), "loss")
+
+    def _call_loss(self, batch: Any) -> Any:
+        binding = self.binding
         output = self.module(
             *(_part_of(batch, x) for x in binding.positional.values()),
             **{key: _part_of(batch, x) for key, x in binding.keywords.items()},

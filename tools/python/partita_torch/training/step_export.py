@@ -18,7 +18,12 @@ from ..exporting.interface import example_arguments, named_outputs
 from ..exporting.pipeline.modes import enter_training
 from ..exporting.snapshot import untouched
 from ..exporting.onnx.stored_state import make_writes_persistent, save
-from ..exporting.pipeline.tracer import Tensors, Tracer, UnownedTensorError, traceable
+from ..exporting.pipeline.tracer import (
+    Tensors,
+    Tracer,
+    UnownedTensorError,
+    traceable,
+)
 from ..exporting.pipeline.translation import Translation, translate
 from .batches import as_tensor, fields_in, spell
 from .step import Recipe
@@ -26,16 +31,13 @@ from .step import Recipe
 select_outputs = functools.partial(named_outputs, names=None)
 
 
-@contextlib.contextmanager
-def in_training(recipe: Recipe, keep_modes: bool) -> Iterator[None]:
+def enter_modes(recipe: Recipe, keep_modes: bool) -> None:
     """Other modules keep their modes. What the optimizers have is trained, and
     without these all but the other modules' layers in eval mode."""
-    with untouched(recipe.root):
-        if not keep_modes:
-            enter_training(recipe.module)
-        for each in _idle_parameters(recipe):
-            each.requires_grad = False
-        yield
+    if not keep_modes:
+        enter_training(recipe.wrapped)
+    for each in _idle_parameters(recipe):
+        each.requires_grad = False
 
 
 def _idle_parameters(recipe: Recipe) -> set[torch.Tensor]:
@@ -60,22 +62,23 @@ def export_step(
     file: Path,
 ) -> Translation:
     """Lets `recipe` adopt the further modules that the trace comes across."""
-    device = next(recipe.module.parameters(), torch.empty(0)).device
     examples = [
-        as_tensor(array.dtype.type(0)).to(device).expand(batch, *array.shape)
+        as_tensor(array.dtype.type(0)).expand(batch, *array.shape)
         for array in map(recipe.field, recipe.inputs)
     ]
 
     @functools.cache
     def first_batch() -> list[torch.Tensor]:
         fields = samples(range(batch))
-        return [fields[name].to(device) for name in recipe.inputs]
+        return [fields[name] for name in recipe.inputs]
 
     root, is_dynamic = recipe.root, True
     while True:
         unowned = recipe.find_unowned()
         try:
-            with in_training(recipe, keep_modes), traceable(root):
+            with untouched(root), contextlib.ExitStack() as stack:
+                enter_modes(recipe, keep_modes)
+                stack.enter_context(traceable(root))
                 args, _ = example_arguments(root, examples, is_dynamic)
                 tracer = Tracer(
                     root,
@@ -93,10 +96,24 @@ def export_step(
         except UnownedTensorError as error:
             recipe.adopt(*unowned[id(error.tensor)])
         except InputError:
+            if recipe.learn():
+                continue
             # The step may need to know the size of its batch.
             if not is_dynamic:
                 raise
             is_dynamic = False
+
+
+def trained_parameters(recipe: Recipe, model: ir.Model) -> Tensors:
+    """Returns the parameters that the graph reads and does not freeze.
+
+    A tied one is read under any of its names, and a program knows it by the first.
+    """
+    frozen = set(json.loads(model.metadata_props["partita.frozen"]))
+    read = {name for name, x in model.graph.initializers.items() if x.uses()}
+    every = dict(recipe.root.named_parameters(remove_duplicate=False))
+    trained = {every[name] for name in every.keys() & (read - frozen)}
+    return {n: x for n, x in recipe.root.named_parameters() if x in trained}
 
 
 def has_soft_targets(recipe: Recipe, model: ir.Model) -> bool:

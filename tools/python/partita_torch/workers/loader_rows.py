@@ -21,6 +21,10 @@ Arrays = dict[Any, np.ndarray]
 # that goes in front. It is a tuple, so that hosts need no package to unpickle it.
 Padding = tuple[tuple[int, ...], float, bool]
 
+SHORT_BATCH_NOTE = (
+    "does not drop a short last batch, so that is filled up with copies of its "
+    "own samples, which count in the loss; drop_last=True avoids that"
+)
 # So many batches stand for a stream without an end.
 _ENDLESS = 1 << 36
 _MOST_COUNTED = 200_000
@@ -40,6 +44,28 @@ def count_batches(loader: SeededLoader) -> int:
     )
 
 
+def part_of(batch: Any, path: tuple[Any, ...]) -> Any:
+    for key in path:
+        has_items = hasattr(batch, "__getitem__")
+        batch = batch[key] if has_items else getattr(batch, key)
+    return batch
+
+
+def check_words(batch: Any, words: Mapping[tuple[Any, ...], str]) -> None:
+    """The step has been traced with these texts of the first batch."""
+    for path, word in words.items():
+        try:
+            found = part_of(batch, path)
+        except (LookupError, AttributeError):
+            found = None
+        if not isinstance(found, str) or found != word:
+            raise DatasetError(
+                f"has {found!r} in batch{''.join(f'[{x!r}]' for x in path)}, "
+                f"and batch 0 has {word!r}; the step uses that text, so give "
+                "all batches the same, or turn it into a number"
+            )
+
+
 def arrays_in(
     batch: Any, paths: Mapping[Any, tuple[Any, ...]] | None
 ) -> Arrays:
@@ -47,14 +73,7 @@ def arrays_in(
         return fields.arrays_of(batch)
     arrays = {}
     for name, path in paths.items():
-        part = batch
-        for key in path:
-            part = (
-                part[key]
-                if hasattr(part, "__getitem__")
-                else getattr(part, key)
-            )
-        if (array := fields.as_array(part)) is None:
+        if (array := fields.as_array(part_of(batch, path))) is None:
             raise DatasetError(f"has no numbers in {name!r}, as batch 0 has")
         arrays[name] = array
     return arrays
@@ -91,7 +110,7 @@ def padded(arrays: Arrays, padding: Mapping[Any, Padding]) -> Arrays:
 
 class LoaderRows(Samples):
     """`given` is a DataLoader, or has one with the `paths` of its fields, their
-    `padding` and the `steps` of an epoch, as train() has found them."""
+    `padding`, its `words` and the `steps` of an epoch, as train() has found them."""
 
     def __init__(
         self, given: Any, seed: int, inputs: list[Input], evaluates: bool
@@ -103,6 +122,7 @@ class LoaderRows(Samples):
             facts.get("paths"),
             facts.get("padding", {}),
         )
+        self._words = facts.get("words", {})
         self._steps: int = facts.get("steps") or self._loader.length
         self._evaluates = evaluates
         self._batch_of = functools.lru_cache(maxsize=4)(self._make_batch)
@@ -147,13 +167,8 @@ class LoaderRows(Samples):
         loader, notes = self._loader.loader, []
         if self._loader.is_stream and loader.num_workers > 1:
             notes.append("is read by one worker, in the order of num_workers=0")
-        if self._evaluates or loader.drop_last or not loader.batch_size:
-            return notes
-        if self.is_sequential or len(loader.sampler) % loader.batch_size:
-            notes.append(
-                "has drop_last=False, so a short last batch is filled up with "
-                "copies of its own samples"
-            )
+        if not self._evaluates and self._loader.may_end_short():
+            notes.append(SHORT_BATCH_NOTE)
         return notes
 
     def worker_of(self, number: int) -> int | None:
@@ -181,12 +196,14 @@ class LoaderRows(Samples):
         )
 
     def _flatten(self, batch: Any) -> Arrays:
+        check_words(batch, self._words)
         arrays = padded(arrays_in(batch, self._paths), self._padding)
         for name, shape in self._shapes.items() if self._paths else ():
             if arrays[name].shape[1:] != shape:
                 raise DatasetError(
                     f"has rows of {list(arrays[name].shape[1:])} in {name!r}, and batch 0 of "
-                    f"{list(shape)}; the same call with max_length= pads them, and goes on"
+                    f"{list(shape)}; give them one shape, or if the step ignores padding, "
+                    "the same call with max_length= pads them and goes on"
                 )
         return arrays
 

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from .fields import DatasetError
+from .fields import DatasetError, arrays_of
 from .seeding import Reseeder
 
 
@@ -138,6 +138,23 @@ class SeededLoader:
     def draw(self, epoch: int, step: int) -> tuple[Any, bool]:
         """Returns a batch's indices, or a stream's samples, and if a pass ends."""
         return self._cursor_of(epoch)[step]  # type: ignore[no-any-return]
+
+    def may_end_short(self) -> bool:
+        """False if the last batch of a pass is known to be as large as the first."""
+        loader, sampler = self.loader, self.loader.batch_sampler
+        if loader.drop_last or getattr(sampler, "drop_last", False):
+            return False
+        if self.is_sequential:
+            return True
+        if not self.collates:
+            first, last = (
+                [x.shape[:1] for x in arrays_of(self.batch(0, step)).values()]
+                for step in (0, self.length - 1)
+            )
+            return first != last
+        if type(sampler) is sys.modules["torch"].utils.data.BatchSampler:
+            return bool(len(sampler.sampler) % sampler.batch_size)
+        return len(self.draw(0, self.length - 1)[0]) < len(self.draw(0, 0)[0])
 
     def sample(self, epoch: int, step: int, row: int) -> Any:
         """Makes one sample of a loader that `has_separate_rows`."""

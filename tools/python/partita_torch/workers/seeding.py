@@ -127,7 +127,7 @@ def _parts(thing: Any) -> Iterable[object]:
     return parts
 
 
-def _own_seeders(dataset: object) -> list[Seeder]:
+def own_seeders(dataset: object) -> list[Seeder]:
     """Finds the generators that a data set, its transforms or its code own."""
     seeders = []
     # The values keep the objects alive, whose addresses could else be reused.
@@ -152,7 +152,7 @@ class Reseeder:
     """Seeds the global generators, and those that `owner` refers to."""
 
     def __init__(self, owner: object) -> None:
-        self._own = _own_seeders(owner)
+        self._own = own_seeders(owner)
 
     def __call__(self, seed: int, epoch: int, index: int) -> None:
         seeders = itertools.chain(self._own, _global_seeders())

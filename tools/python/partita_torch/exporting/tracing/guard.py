@@ -9,7 +9,8 @@ import contextlib
 import random
 import re
 import types
-from collections.abc import Callable, Iterator
+import warnings
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 from unittest import mock
 
@@ -17,9 +18,9 @@ import numpy as np
 import torch
 
 from ...errors import InputError
-from .gradients import is_in_place
 from ..snapshot import Snapshot, is_plain
 from ..source_lines import at_caller, at_definition, finding_lines
+from .gradients import is_in_place
 
 _HOOK_REMEDY = (
     "is not part of the graph; remove it, or change the gradient in an "
@@ -172,6 +173,8 @@ class Watch:
         ]
         if not paths and not is_repeated:
             paths = _changes(self.start, once)
+        if not paths:
+            _warn_of_logs(twice.values.keys() - once.values.keys())
         paths = paths[:_MOST_NAMED]
         if not paths:
             return []
@@ -186,6 +189,17 @@ class Watch:
 def _changes(before: Snapshot, after: Snapshot) -> list[str]:
     # Recurrent layers only refresh their list of parameters.
     return [x for x in after.changes_since(before) if "_flat_weight" not in x]
+
+
+def _warn_of_logs(added: Iterable[str]) -> None:
+    """`added` has the entries that a further step has put into containers."""
+    for name in sorted({x.rpartition("[")[0] for x in added} - {""}):
+        warnings.warn(
+            f"the step adds to '{name}', which a compiled step does not; "
+            'train() returns the losses as "history", and on_step_end= '
+            "takes a function that logs",
+            stacklevel=2,
+        )
 
 
 def _describe(path: str, place: str, snapshot: Snapshot) -> str:

@@ -1,0 +1,240 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""What changes between steps arrives at the ranks, or is refused by name."""
+
+import copy
+import math
+import os
+import signal
+import types
+from pathlib import Path
+
+import pytest
+import torch
+from partita_torch import InputError
+from steps import Layers, expect_state, losses_of, pairs, squared_error, train
+from test_script_objects import Failure, expect_optimizer
+from torch import nn, optim
+from torch.optim import lr_scheduler
+from torch.utils.data import DataLoader
+
+DATA = torch.randn(12, 2, 4, generator=torch.Generator().manual_seed(0)).numpy()
+SWITCHES = types.SimpleNamespace(mirrors=False)
+
+
+def call(script, **options):
+    given = dict(script, lr=None, rehearse=False) | options
+    return train(given.pop("module"), given.pop("dataset"), **given)
+
+
+def loop(script, epochs):
+    module, optimizer, done = script["module"], script["optimizer"], 0
+    losses = []
+    for _ in range(epochs):
+        module.train()
+        for batch in DataLoader(script["dataset"], 4):
+            optimizer.zero_grad()
+            losses.append(script["step"](module, batch))
+            losses[-1].backward()
+            optimizer.step()
+            script["scheduler"].step()
+            if (done := done + 1) % script["callback_every"] == 0:
+                script["on_step_end"](module, {"step": done})
+        script["on_epoch_end"](module, {"step": done})
+    return [each.item() for each in losses]
+
+
+def changing_script(seen, fails_at=0):
+    """Its callbacks change one thing of each kind."""
+
+    class Mirrored:
+        def __init__(self):
+            self.sign = -1
+
+        def __len__(self):
+            return 12
+
+        def __getitem__(self, index):
+            return self.sign * DATA[index, 0], DATA[index, 1]
+
+    torch.manual_seed(1)
+    module, data = Layers(strength=nn.Buffer(torch.tensor(0.01))), Mirrored()
+    module.a.requires_grad_(False)
+    settings = types.SimpleNamespace(weight=1.0, calls=0)
+    optimizer = optim.AdamW(module.parameters(), 0.05)
+    scheduler = lr_scheduler.ExponentialLR(optimizer, 0.9)
+
+    def step(module, batch):
+        penalty = module.strength * module.a(batch[0]).square().mean()
+        return settings.weight * squared_error(module, batch) + penalty
+
+    def on_step_end(module, metrics):
+        if metrics["step"] == fails_at:
+            raise Failure
+        moments = optimizer.state[module.b.weight]
+        seen[metrics["step"]] = [
+            moments["step"].item(),
+            moments["exp_avg"].sum().item(),
+            scheduler.last_epoch,
+        ]
+        module.eval()
+
+    def on_epoch_end(module, metrics):
+        settings.calls += 1
+        if settings.calls == 1:
+            data.sign = 1
+            optimizer.param_groups[0]["lr"] *= 0.5
+            module.b.weight.data *= 0.5
+        elif settings.calls == 3:
+            module.a.requires_grad_()
+            module.strength.fill_(1)
+            settings.weight = 3.0
+        elif settings.calls == 5:
+            module.b.bias.data.zero_()
+
+    return dict(
+        module=module,
+        dataset=data,
+        step=step,
+        optimizer=optimizer,
+        scheduler=scheduler,
+        on_step_end=on_step_end,
+        on_epoch_end=on_epoch_end,
+        callback_every=2,
+    )
+
+
+def test_changes_arrive_and_a_new_process_repeats_them(capsys):
+    expected, seen = {}, {}
+    theirs = changing_script(expected)
+    losses = loop(theirs, 5)
+    # The counter of the callback has only a harmless change before the failure.
+    for step, options in (
+        (8, dict(ranks=2, zero=1)),
+        (14, dict(ranks=2, zero=1)),
+    ):
+        with pytest.raises(Failure):
+            call(changing_script(seen, step), epochs=5, **options)
+    ours = changing_script(seen)
+    result = call(ours, epochs=5, ranks=2, zero=1, checkpoint_every=100)
+    assert result["run_dir"] == "Layers.run"
+    assert losses_of(result) == pytest.approx(losses, rel=1e-4)
+    torch.testing.assert_close(seen, expected, atol=1e-5, rtol=1e-4)
+    expect_state(ours["module"], theirs["module"])
+    expect_optimizer(ours["optimizer"], theirs["optimizer"])
+    said = capsys.readouterr().out
+    assert said.count("compiling") == 2 and "warning" not in said
+
+
+def test_a_step_reads_its_counts_through_sigterm(capsys):
+    def step(module, batch, step, epoch):
+        warm = min(1, step / 4) + math.cos(step / 3) ** 2 + 0.5**epoch
+        return warm * squared_error(module, batch)
+
+    def stop(_module, metrics):
+        if metrics["step"] == 4 and not stopped:
+            stopped.append(True)
+            os.kill(os.getpid(), signal.SIGTERM)
+
+    ours, data, stopped = Layers(), pairs(), []
+    theirs = copy.deepcopy(ours)
+    optimizer = optim.SGD(theirs.parameters(), 0.1)
+    for done, batch in enumerate([*DataLoader(data, 4)] * 100):
+        optimizer.zero_grad()
+        step(theirs, batch, done, done // 3).backward()
+        optimizer.step()
+    options = dict(step=step, on_step_end=stop, callback_every=4, epochs=100)
+    before = signal.getsignal(signal.SIGTERM)
+    with pytest.raises(SystemExit) as ending:
+        train(ours, data, ranks=2, **options)
+    assert (
+        ending.value.code == 143 and signal.getsignal(signal.SIGTERM) == before
+    )
+    assert "rehearsed 2 steps" in capsys.readouterr().out
+    options |= dict(callback_every=1000)
+    assert train(ours, data, ranks=2, **options)["run_dir"] == "Layers.run"
+    expect_state(ours, theirs)
+
+
+def test_another_rate_begins_anew_and_names_the_run(capsys):
+    def fail(*_):
+        raise Failure
+
+    module, data = Layers(), pairs()
+    options = dict(rehearse=False, epochs=2)
+    with pytest.raises(Failure):
+        train(copy.deepcopy(module), data, "mse", on_epoch_end=fail, **options)
+    result = train(module, data, "mse", lr=0.05, **options)
+    assert result["run_dir"] == "Layers-2.run"
+    assert "run_dir='Layers.run' resumes it" in capsys.readouterr().out
+
+
+def test_what_a_step_cannot_follow_is_refused():
+    module, curve = Layers(heat=1.0), []
+    optimizer = optim.SGD(module.parameters(), 0.1)
+    decay = lr_scheduler.ExponentialLR(optimizer, 0.9)
+
+    def cool(done):
+        module.heat = 1 / (1 + done)
+
+    for weight, scheduler, message in (
+        (lambda: min(1, decay.last_epoch / 4), decay, "scheduler's last_epoch"),
+        (lambda: optimizer.param_groups[0]["lr"], decay, "optimizer's lr"),
+        (lambda: module.heat, cool, "scheduler changes 'heat'"),
+    ):
+        with pytest.raises(InputError, match=message):
+            train(
+                module,
+                pairs(),
+                step=lambda m, b, w=weight: squared_error(m, b) * w(),
+                optimizer=optimizer,
+                scheduler=scheduler,
+                lr=None,
+            )
+    assert (module.heat, decay.last_epoch) == (1, 0)
+
+    def branches(module, batch, epoch):
+        return squared_error(module, batch) * (2 if epoch > 1 else 1)
+
+    with pytest.raises(InputError, match="if epoch > 1"):
+        train(module, pairs(), step=branches)
+
+    def logs(module, batch):
+        curve.append(squared_error(module, batch).item())
+        return squared_error(module, batch)
+
+    with pytest.warns(UserWarning, match="adds to 'curve'"):
+        train(module, pairs(), step=logs, rehearse=False)
+
+
+class Switched(list):
+    def __getitem__(self, index):
+        return super().__getitem__(-index if SWITCHES.mirrors else index)
+
+
+@pytest.mark.full
+def test_what_a_run_cannot_follow_is_refused():
+    def grow(module, _):
+        module.c = nn.Linear(4, 4)
+
+    def shrink(module, _):
+        module.a.bias.data *= 0.5
+
+    data = Switched(pairs())
+    for callback, options, message in (
+        (grow, {}, "added, removed or resized 'c."),
+        (shrink, dict(ema=0.9), "'a.bias'.* sees an average"),
+        (lambda *_: data.pop(), {}, "length of the data"),
+        (lambda *_: setattr(SWITCHES, "mirrors", True), {}, "SWITCHES.mirrors"),
+    ):
+        with pytest.raises(InputError, match=message):
+            train(
+                Layers(),
+                data,
+                "mse",
+                on_epoch_end=callback,
+                epochs=2,
+                rehearse=False,
+                **options,
+            )
+    assert len(list(Path().glob("*.run/checkpoints/step-*"))) == 4

@@ -1,0 +1,224 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Shows that the batches of a run give the losses of the DataLoader's own."""
+
+import math
+import warnings
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import numpy as np
+import onnx_ir as ir
+import torch
+
+from ..errors import InputError, RehearsalError, summary
+from ..exporting.onnx.stored_state import writes_of
+from ..exporting.tracing.writes import named_state
+from ..rehearsal.budget import free_memory
+from ..rehearsal.editing import Editor
+from ..rehearsal.fixed_draws import fixed_draws
+from ..rehearsal.losses import choose_loss
+from ..rehearsal.outcome import SkippedError, Tensors
+from ..rehearsal.own_batches import fixed_batches
+from ..text.labels import IGNORE_INDEX
+from ..workers.loader_rows import padded
+from ..workers.seeding import keeping_globals
+from .batches import fields_in, spell
+from .data_loaders import DataLoaders
+from .datasets import Example
+from .export import Export
+from .rehearsals import OVERRIDE, own_batch, own_loop, traced_step
+
+_TOLERANCE, _IN_16_BITS = 2e-5, 1e-2
+# A step takes so few rows unless it needs all, which keeps any model affordable.
+_ROWS = 2
+
+
+class _Losses:
+    """Computes losses eagerly, by the script's step and by the exported module."""
+
+    def __init__(self, export: Export) -> None:
+        self._export, root = export, export.recipe.root
+        model = ir.load(export.file, "protobuf")
+        sample = export.data.reader(export.recipe.paths)(range(1))
+        self._loss = choose_loss(
+            export.recipe.loss_flag, model, Editor(model.graph), sample
+        )
+        self._shared: set[torch.Tensor] = set()
+        self.tolerance = _TOLERANCE
+        # A copy in fp32 and the activations for its gradients might not fit.
+        if 16 * sum(x.numel() for x in root.parameters()) > free_memory():
+            state = named_state(root)
+            written = {state.get(name) for name in writes_of(model).values()}
+            self._shared = set(root.parameters()) - written
+            if any(each.element_size() == 2 for each in self._shared):
+                self.tolerance = _IN_16_BITS
+
+    def _with_labels(self, fields: Tensors) -> Tensors:
+        ignored = self._export.script.options.get("ignore_index")
+        if ignored is not None:
+            labels = fields.get("labels", next(iter(fields.values())))
+            labels = labels.where(labels != int(ignored), IGNORE_INDEX)
+            fields = fields | {"labels": labels}
+        return fields | self._loss.labels(fields)
+
+    def _compute(self, step: Any, batch: Any, is_training: bool) -> float:
+        with step.on_copies(self._shared), torch.enable_grad():
+            if not is_training:
+                step.root.eval()
+            with fixed_draws(are_constant=True):
+                return float(step.loss_of(self._loss, batch).detach())
+
+    def own(self, example: Example, is_training: bool = True) -> float:
+        example = example._replace(fields=self._with_labels(example.fields))
+        batch = own_batch(self._export, example, 0)
+        return self._compute(own_loop(self._export), batch, is_training)
+
+    def fed(self, fields: Tensors, is_training: bool = True) -> float:
+        step = traced_step(self._export)
+        return self._compute(step, self._with_labels(fields), is_training)
+
+    def differ(self, a: float, b: float) -> bool:
+        return not math.isclose(a, b, rel_tol=self.tolerance, abs_tol=1e-7)
+
+
+def _on_few_rows(measure: Callable[[int], Sequence[float]], most: int) -> Any:
+    """All labels of a few rows may be ignored, or the step may need all rows."""
+    for rows in min(_ROWS, most), most:
+        try:
+            if math.isfinite((losses := measure(rows))[0]):
+                return losses
+            failure = f"the loss is {losses[0]}"
+        except Exception as error:
+            failure = summary(error)
+    raise SkippedError(failure)
+
+
+def check_padding(export: Export) -> str:
+    """Returns a line for the user, or "" if nothing is padded."""
+    data, paths = export.data, export.recipe.paths
+    keys = data.padded_keys() if isinstance(data, DataLoaders) else []
+    losses = _Losses(export) if keys else None
+    for key in keys:
+        assert losses and isinstance(data, DataLoaders)
+
+        def measure(rows: int, key: str = key) -> Sequence[float]:
+            example, trains = data.shortest(key, paths, rows), key == "data"
+            return losses.own(example, trains), losses.fed(
+                example.padded, trains
+            )
+
+        name = "the DataLoader" if key == "data" else key
+        try:
+            before, after = _on_few_rows(measure, data.batch)
+            if not losses.differ(before, after):
+                continue
+            fault = (
+                f"padding a batch changes its loss from {before:.6g} to "
+                f"{after:.6g} in {name}"
+            )
+        except SkippedError as error:
+            fault = f"the padding of {name} cannot be tested ({error})"
+        fault += (
+            ". Let the model and the loss ignore padding, give its values as "
+            "pad_values=, or let the collate function pad to one length."
+        )
+        if export.script.is_strict:
+            raise RehearsalError(
+                f"{fault} Nothing has been changed. Pass strict=False to train "
+                "all the same."
+            )
+        warnings.warn(fault, stacklevel=2)
+        return ""
+    return "padding   leaves the loss as it is" if keys else ""
+
+
+def check_joining(export: Export) -> None:
+    """Warns if a step is not the mean of the batches that a loop accumulates."""
+    data, paths = export.data, export.recipe.paths
+    if not data.batch or export.script.extent.batch == data.batch:
+        return
+    losses = _Losses(export)
+
+    def measure(rows: int) -> Sequence[float]:
+        both = data.examples(paths, 2, rows)
+        joined = {
+            name: torch.cat([each.padded[name] for each in both])
+            for name in both[0].padded
+        }
+        return sum(map(losses.own, both)) / 2, losses.fed(joined)
+
+    try:
+        apart, joined = _on_few_rows(measure, data.batch)
+    except SkippedError as error:
+        warnings.warn(f"joining batches is not tested: {error}", stacklevel=2)
+        return
+    if losses.differ(apart, joined):
+        warnings.warn(
+            "a step takes the loss of its batches together, which differs from "
+            f"the mean of their losses ({joined:.6g} for {apart:.6g}), as with "
+            "batch norm, a sum, or a mean over unequal counts of labels",
+            stacklevel=2,
+        )
+
+
+def check_division(export: Export) -> None:
+    """Refuses the `loss / accumulation_steps` of a loop inside the step."""
+    data, graph = export.data, export.model.graph
+    joined = export.script.extent.batch // data.batch if data.batch else 1
+    loss = _source(next((x for x in graph.outputs if x.name == "loss"), None))
+    node = loss.producer() if loss else None
+    if joined == 1 or node is None or node.op_type != "Div":
+        return
+    source = _source(node.inputs[1])
+    divisor = ir.convenience.get_const_tensor(source) if source else None
+    if divisor is not None and np.array_equal(divisor.numpy(), joined):
+        fault = (
+            f"the step divides its loss by {joined}, as a loop does that "
+            f"accumulates {joined} batches. Here it gets them together, so that "
+            "its gradients would be too small; return the loss undivided"
+        )
+        if export.script.is_strict:
+            raise InputError(f"{fault}, or pass strict=False if that is meant")
+        warnings.warn(fault, stacklevel=2)
+
+
+def _source(value: ir.Value | None) -> ir.Value | None:
+    """Looks through the nodes that keep a number as it is."""
+    node = value.producer() if value else None
+    if node is None or node.op_type not in ("Identity", "Cast", "CastLike"):
+        return value
+    return _source(node.inputs[0])
+
+
+def check_order(export: Export) -> None:
+    """A DataLoader that draws nothing must give the workers' first batches."""
+    data = export.data
+    if not isinstance(data, DataLoaders) or data.has_generators():
+        return
+    try:
+        with keeping_globals():
+            own = fixed_batches(
+                data.datasets["data"], min(3, data.known_steps())
+            )
+        paths = export.recipe.paths
+        read = data.reader(paths)
+        fed = [
+            read(range(i * data.batch, (i + 1) * data.batch))
+            for i in range(len(own))
+        ]
+    except Exception:
+        # The run reports a bad sample better, with its index.
+        return
+    for step, (batch, rows) in enumerate(zip(own, fed, strict=True)):
+        arrays = padded(dict(fields_in(batch)), data.padding)
+        for name, path in paths.items():
+            expected, found = arrays[path], rows[name].numpy()
+            found = found[: len(expected)] if expected.ndim else found[0]
+            if not np.allclose(found, expected, equal_nan=True):
+                raise RehearsalError(
+                    f"in the rehearsal, batch {step} of the run differs from the "
+                    f"DataLoader's own in {spell(path)}. Let the data draw with "
+                    "the generators of torch, NumPy or random, and keep no count. "
+                    f"Nothing has been changed. {OVERRIDE}"
+                )

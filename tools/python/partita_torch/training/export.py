@@ -1,0 +1,109 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Writes the step and the data of a script, as they are now, for a run."""
+
+import contextlib
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import safetensors.torch
+import torch
+
+from .. import driver
+from ..digests import digest_of, digest_of_graph, digest_of_weights
+from ..exporting.onnx.stored_state import writes_of
+from ..exporting.pipeline.translation import Translation
+from ..exporting.tracing.writes import named_state
+from ..staging import scratch_in
+from . import step_export
+from .callbacks import Scorer
+from .datasets import Datasets, write_pickle
+from .schedulers import hidden_from_step
+from .script import Script
+from .step import Recipe
+
+DATASETS = "datasets.pkl"
+
+
+class Export:
+    """Its files lie in `scratch` until a run takes them."""
+
+    def __init__(self, script: Script, data: Datasets, scratch: Path) -> None:
+        self.script, self.data, self.scratch = script, data, scratch
+        self.recipe = recipe = Recipe(
+            script.module,
+            data.sample,
+            script.loss,
+            script.step,
+            script.progress,
+            script.wrapped,
+        )
+        recipe.shared, recipe.constant_words = set(data.shared), data.words
+        if script.objects:
+            recipe.optimized = script.objects.parameter_ids()
+        self.options = dict(script.options)
+        name = re.sub(r"\W", "", type(script.module).__name__)
+        self.file = scratch / f"{name}.onnx"
+        result = self._trace()
+        if step_export.has_soft_targets(recipe, result.model):
+            recipe.loss = step_export.soft_cross_entropy(self.options)
+            self.options["loss"] = recipe.loss_flag
+            result = self._trace()
+        self.model, self.omissions = result.model, result.omissions
+        result.report(strict=script.is_strict)
+        self.trained = step_export.trained_parameters(recipe, self.model)
+        self._flat, self.options["array"] = data.for_workers(
+            recipe.paths, recipe.words
+        )
+        self.graph = digest_of_graph(self.file, recipe.root)
+        self.weights = digest_of_weights(recipe.root)
+        # Unlike `graph`, this stays the same if only a constant changes.
+        self.operators = digest_of(x.op_type for x in self.model.graph)
+
+    def _trace(self) -> Translation:
+        script, objects = self.script, self.script.objects
+        samples = self.data.reader(self.recipe.paths)
+        with (
+            hidden_from_step(objects.schedulers, objects.optimizers)
+            if objects
+            else contextlib.nullcontext()
+        ):
+            return step_export.export_step(
+                self.recipe,
+                script.extent.batch,
+                samples,
+                script.keep_modes,
+                self.file,
+            )
+
+    def describe(self) -> Iterator[str]:
+        step_export.warn_of_unused_fields(self.recipe, self.model)
+        yield from step_export.describe_step(self.recipe, self.model)
+
+    def write_data(self) -> None:
+        with (self.scratch / DATASETS).open("wb") as file:
+            write_pickle(self._flat, file)
+
+    def scorer(self) -> Scorer | None:
+        if not (compute := self.script.callbacks.compute_metrics):
+            return None
+        written = writes_of(self.model)
+        outputs = [
+            str(x.name)
+            for x in self.model.graph.outputs
+            if x.shape and x.name not in written
+        ]
+        return Scorer(compute, self.recipe, self.data, outputs)
+
+    def load_weights(self, model: Path, source: Path) -> None:
+        """Gives the script's modules the weights of a run of `model`."""
+        with scratch_in(model.parent) as folder:
+            driver.export_state(model, source, folder / "state.safetensors")
+            trained = safetensors.torch.load_file(folder / "state.safetensors")
+            # A state dict would lack the written buffers that are not persistent.
+            state = named_state(self.recipe.root)
+            with torch.no_grad():
+                for name in state.keys() - self.recipe.counter_names():
+                    if name in trained:
+                        state[name].copy_(trained[name])

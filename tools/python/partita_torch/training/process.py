@@ -1,0 +1,142 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Runs `partita train` beside the script, and passes signals on to it."""
+
+import contextlib
+import ctypes
+import functools
+import itertools
+import os
+import re
+import select
+import signal
+import subprocess
+import sys
+import sysconfig
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from typing import IO, Any
+
+from .. import driver
+
+_PAUSED = 3
+
+
+class Terminated(SystemExit):
+    """The script has got SIGTERM, and the run has saved what it could."""
+
+    def __init__(self) -> None:
+        super().__init__(128 + signal.SIGTERM)
+
+
+def _lines_of(
+    pipe: IO[str], meanwhile: Callable[[], None] | None
+) -> Iterator[str]:
+    unread = b""
+    while True:
+        if meanwhile and not select.select([pipe], [], [], 0.02)[0]:
+            meanwhile()
+        elif received := os.read(pipe.fileno(), 1 << 16):
+            *lines, unread = re.split(rb"\r\n?|\n", unread + received)
+            yield from (line.decode(errors="replace") + "\n" for line in lines)
+        else:
+            yield unread.decode(errors="replace")
+            return
+
+
+def _stopping_with_parent() -> Callable[[], object]:
+    """The run of a script that is killed saves, and leaves it to the next."""
+    set_death_signal = 1
+    return functools.partial(
+        ctypes.CDLL(None).prctl, set_death_signal, int(signal.SIGTERM)
+    )
+
+
+@contextlib.contextmanager
+def _passing_on_sigterm(process: subprocess.Popen[str]) -> Iterator[None]:
+    """Raises Terminated after the block, if the signal has come."""
+    before, received = signal.getsignal(signal.SIGTERM), []
+
+    def handle(number: int, _frame: object) -> None:
+        received.append(number)
+        process.send_signal(number)
+
+    # Only the main thread may handle signals.
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or before in (None, signal.SIG_IGN):
+        yield
+        return
+    signal.signal(signal.SIGTERM, handle)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, before)
+    if received:
+        raise Terminated
+
+
+def _environment() -> dict[str, str]:
+    """Workers have to find the modules that the pickled data set comes from."""
+    libraries = (sys.prefix, sys.base_prefix)
+    own = [os.path.abspath(x) for x in sys.path if not x.startswith(libraries)]
+    # PYTHONPATH comes before the libraries, unlike what a script has appended.
+    first = itertools.takewhile(
+        lambda x: x != sysconfig.get_path("purelib"), sys.path
+    )
+    appended = sorted({*own} - {*map(os.path.abspath, first)})
+    defaults = {
+        "PARTITA_APPENDED_PATH": os.pathsep.join(appended),
+        "PARTITA_PYTHON": sys.executable,
+    }
+    return defaults | os.environ | {"PYTHONPATH": os.pathsep.join(own)}
+
+
+def run_training(
+    words: list[Any],
+    options: Mapping[str, Any],
+    meanwhile: Callable[[], None] | None = None,
+) -> bool:
+    """Shows the output of the run. Returns False if a callback has paused it.
+
+    `meanwhile` is called often while the run prints nothing.
+
+    Raises:
+        KeyboardInterrupt, Terminated: The run has stopped, and has saved what
+            it could.
+        RuntimeError: The run has failed.
+    """
+    # Only this process gets a terminal's Ctrl-C, so that it counts once.
+    with (
+        subprocess.Popen(
+            driver.command_line(["train", *words], options),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            encoding="utf-8",
+            errors="replace",
+            env=_environment(),
+            start_new_session=True,
+            preexec_fn=_stopping_with_parent(),
+        ) as process,
+        _passing_on_sigterm(process),
+    ):
+        assert process.stdin and process.stdout
+        process.stdin.write(driver.config_text(options))
+        process.stdin.close()
+        errors = ""
+        while process.returncode is None:
+            try:
+                for line in _lines_of(process.stdout, meanwhile):
+                    print(line, end="", flush=True)
+                    errors += line if errors or "error: " in line else ""
+                process.wait()
+            except KeyboardInterrupt:
+                process.send_signal(signal.SIGINT)
+    if process.returncode == 128 + signal.SIGINT:
+        raise KeyboardInterrupt
+    if process.returncode not in (0, _PAUSED):
+        raise RuntimeError(
+            driver.error_in(errors)
+            or f"partita train ended with {process.returncode}"
+        )
+    return process.returncode != _PAUSED

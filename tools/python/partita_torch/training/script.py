@@ -1,0 +1,59 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Has what a script gives to train(), once it has passed the door."""
+
+import dataclasses
+from collections.abc import Callable
+from typing import Any
+
+from torch import nn
+
+from ..devices.host import Placement
+from .binding import Loss
+from .callbacks import Callbacks
+from .data_loaders import open_data
+from .datasets import Datasets
+from .extent import Extent
+from .optimization import Optimization
+from .padding import Wishes
+from .progress import Progress
+
+
+@dataclasses.dataclass
+class Script:
+    module: nn.Module
+    # The step and the callbacks get the module with its wrappers.
+    wrapped: nn.Module
+    dataset: Any
+    eval_data: Any
+    loss: Loss
+    step: Callable[..., Any] | None
+    callbacks: Callbacks
+    wishes: Wishes
+    keep_modes: bool
+    placement: Placement
+    # These are options of `partita train`, whether from keywords or from a file.
+    options: dict[str, Any]
+    accumulation: dataclasses.InitVar[int]
+    objects: Optimization | None = None
+
+    def __post_init__(self, accumulation: int) -> None:
+        self.data = self.open_data()
+        self.extent = Extent(self.data, self.options, accumulation)
+        self.progress = Progress(lambda: self.extent.count_epoch(True))
+
+    @property
+    def is_strict(self) -> bool:
+        return bool(self.options.get("strict", True))
+
+    def open_data(self) -> Datasets:
+        return open_data(
+            self.dataset, self.eval_data, self.options, self.wishes
+        )
+
+    def say(self, line: str) -> None:
+        is_routine = line.startswith(
+            ("step", "rehearsed", "schedule", "padding", "changed")
+        )
+        if not (is_routine and self.options.get("quiet")):
+            print(line, flush=True)
