@@ -27,7 +27,8 @@ from harness import (
     write_json_lines,
     write_tokens,
 )
-from partita_torch.commands import fine_tuning
+from partita_torch import driver
+from partita_torch.targets import gpu_options
 from safetensors import safe_open
 
 sys.path.append(str(Path(__file__).parents[1] / "tools/train"))
@@ -156,8 +157,9 @@ def test_the_gpus_that_are_there(cards, expected, monkeypatch):
     monkeypatch.setenv("LD_LIBRARY_PATH", "")
     monkeypatch.setenv("CARDS", "")
     stand_ins.install(*cards)
-    assert fine_tuning._devices({}) == expected
-    assert fine_tuning._devices({"target": "cpu"}) == {}
+    gpus = driver.detect_gpus({})
+    assert gpu_options({}, gpus) == expected
+    assert gpu_options({"target": "cpu"}, gpus) == {}
 
 
 @pytest.mark.parametrize(
@@ -169,6 +171,7 @@ def test_the_gpus_that_are_there(cards, expected, monkeypatch):
         ("", "num_train_epochs: 3", "'epochs'"),
         ("", "packing: true", "pack-samples"),
         ("", "sequence-length: long", "sequence-length: found 'long'"),
+        ("", "prefix: [a, b]", "job.yaml:1:1: prefix: found a list"),
         ("", "[", "job.yaml"),
     ],
 )

@@ -12,6 +12,7 @@ partita_add_tool(partita
   HostOptions.cpp
   Machines.cpp
   ModelCommand.cpp
+  OptionsJson.cpp
   Plan.cpp
   Profile.cpp
   Report.cpp

@@ -26,12 +26,16 @@ void Command::addConfigOption() {
       .common("read options from a YAML file; flags win");
 }
 
-std::optional<int> Command::parse(const Words &words) {
+CommandLine::Outcome Command::read(const Words &words) {
   Outcome outcome = parseSilently(words);
   givenOptions = outcome.given;
   if (outcome.output.empty() && outcome.error.empty())
     outcome.error = llvm::toString(applyConfigFiles(*this));
-  return report(outcome);
+  return outcome;
+}
+
+std::optional<int> Command::parse(const Words &words) {
+  return report(read(words));
 }
 
 int fail(const llvm::Twine &message) {

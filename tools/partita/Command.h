@@ -8,6 +8,7 @@
 #ifndef PARTITA_TOOLS_PARTITA_COMMAND_H
 #define PARTITA_TOOLS_PARTITA_COMMAND_H
 
+#include "ConfigReader.h"
 #include "runtime/base/CommandLine.h"
 #include "llvm/ADT/STLFunctionalExtras.h"
 #include "llvm/ADT/Twine.h"
@@ -44,7 +45,10 @@ struct Command : CommandLine {
   /// Adds --config, for a command that takes a model.
   void addConfigOption();
   /// Parses the words, and takes the options that they lack from the files of
-  /// --config. Returns the exit code if the command is to end.
+  /// --config. Prints nothing.
+  Outcome read(const Words &words);
+  /// Does the same, and reports it. Returns the exit code if the command is to
+  /// end.
   std::optional<int> parse(const Words &words);
 
   /// The subcommand, such as "train".
@@ -52,6 +56,10 @@ struct Command : CommandLine {
   Words configFiles;
   /// The name and value of each option that took effect, from words or files.
   std::vector<std::pair<std::string, std::string>> givenOptions;
+  /// The switches that a file has as false.
+  Words switchedOff;
+  /// What the files have under the keys of $PARTITA_CALLER_KEYS.
+  std::vector<ConfigEntry> callersEntries;
   /// The options that a file with training data gives to all commands alike.
   Words optionsForTraining;
   /// The model of a config file is added if there are this many operands.

@@ -106,14 +106,6 @@ bool isOneOf(StringRef text, std::initializer_list<StringRef> words) {
       words, [&](StringRef word) { return text.equals_insensitive(word); });
 }
 
-std::optional<bool> booleanOf(StringRef text) {
-  if (isOneOf(text, {"true", "on", "yes"}))
-    return true;
-  if (isOneOf(text, {"false", "off", "no"}))
-    return false;
-  return std::nullopt;
-}
-
 /// Returns the choice of an option that `text` spells in any case, or "". The
 /// upper-case words among the choices stand for other values.
 StringRef choiceOf(const Option &option, StringRef text) {
@@ -123,25 +115,14 @@ StringRef choiceOf(const Option &option, StringRef text) {
   return "";
 }
 
-bool takesInteger(const Option &option) {
-  return option.value == "N" || option.value == "K" ||
-         option.value == "N|epoch";
-}
-
-bool mayLackValue(const Option &option) {
-  return option.value.empty() || StringRef(option.value).starts_with("[=");
-}
-
 /// Returns a value as the command line spells it. Quoted text is exact.
 std::string spell(const Option &option, const ConfigValue &value) {
   if (!value.isPlain)
     return value.text;
   std::string folded = withoutTypography(value.text);
   StringRef text = StringRef(folded).trim();
-  // YAML does not know curly quotes.
-  if (text.size() > 1 && text.front() == text.back() &&
-      (text.front() == '"' || text.front() == '\''))
-    return text.drop_front().drop_back().str();
+  if (std::optional<std::string> inner = unquoted(text))
+    return *inner;
   if (option.pathOf(text.str()) != Path::none)
     return value.text;
   // YAML libraries read `off` as a boolean, and write it back as `false`.
@@ -220,7 +201,7 @@ occurrencesOf(const Option &option, const ConfigEntry &entry, StringRef file) {
   if (entry.shape == Shape::scalar) {
     ConfigValue &only = values.front();
     std::string plain = StringRef(withoutTypography(only.text)).trim().str();
-    if (only.isPlain && isOneOf(plain, {"null", "~"}))
+    if (only.isPlain && isNull(plain))
       return std::vector<ConfigValue>();
     std::optional<bool> isOn = booleanOf(plain);
     if (option.value.empty() && !isOn)
@@ -306,11 +287,14 @@ std::string otherLengthOf(StringRef option) {
                                 : "";
 }
 
-/// True for a key that partita-torch train has read from the same file.
-bool isCallersKey(StringRef key) {
-  return llvm::any_of(
-      llvm::split(std::getenv("PARTITA_CALLER_KEYS"), ","),
-      [&](StringRef own) { return !own.empty() && isKeyword(key, own); });
+/// Returns how the calling program, such as partita-torch train, spells a key
+/// that is its own, or "".
+StringRef callersKeyOf(StringRef key) {
+  key.consume_front_insensitive("train.");
+  for (StringRef own : llvm::split(std::getenv("PARTITA_CALLER_KEYS"), ","))
+    if (!own.empty() && isKeyword(key, own))
+      return own;
+  return "";
 }
 
 /// Adds what a file says about this command, in place of what earlier ones did.
@@ -326,12 +310,14 @@ llvm::Error readSettings(Command &command, const std::string &file,
     return isKeyword(entry.key, "data") || isKeyword(entry.key, "synthetic");
   });
   for (const ConfigEntry &entry : entries) {
-    if (isCallersKey(entry.key))
-      continue;
     if (!seen.insert(foldKeyword(entry.key)).second)
       return faultAt(entry.place, "'" + entry.key +
                                       "' stands here twice; an option that may "
                                       "be repeated takes a list");
+    if (StringRef own = callersKeyOf(entry.key); !own.empty()) {
+      command.callersEntries.emplace_back(entry).key = own.str();
+      continue;
+    }
     StringRef scope, key = entry.key;
     for (StringRef name : llvm::make_first_range(kCommands))
       if (scope.empty() && key.consume_front_insensitive(name.str() + "."))
@@ -401,6 +387,32 @@ std::string portablePath(const std::string &path, StringRef runDirectory) {
 
 } // namespace
 
+bool isNull(StringRef text) { return isOneOf(text, {"null", "~"}); }
+
+std::optional<bool> booleanOf(StringRef text) {
+  if (isOneOf(text, {"true", "on", "yes"}))
+    return true;
+  if (isOneOf(text, {"false", "off", "no"}))
+    return false;
+  return std::nullopt;
+}
+
+std::optional<std::string> unquoted(StringRef text) {
+  if (text.size() > 1 && text.front() == text.back() &&
+      (text.front() == '"' || text.front() == '\''))
+    return text.drop_front().drop_back().str();
+  return std::nullopt;
+}
+
+bool takesInteger(const Option &option) {
+  return option.value == "N" || option.value == "K" ||
+         option.value == "N|epoch";
+}
+
+bool mayLackValue(const Option &option) {
+  return option.value.empty() || StringRef(option.value).starts_with("[=");
+}
+
 llvm::Error applyConfigFiles(Command &command) {
   Settings settings;
   for (const std::string &file : command.configFiles)
@@ -416,6 +428,9 @@ llvm::Error applyConfigFiles(Command &command) {
             occurrencesOf(setting.option, setting.entry, setting.file)
                 .moveInto(values))
       return error;
+    if (values.empty() && setting.option.value.empty() &&
+        !isNull(setting.entry.values.front().text))
+      command.switchedOff.push_back(name);
     for (const ConfigValue &value : values) {
       if (std::string fault = setting.option.apply(value.text); !fault.empty())
         return faultAt(value.place, setting.entry.key + ": " + fault);
@@ -473,7 +488,8 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
       values.push_back(value);
     }
     if (values.empty() || option.name == "--config" ||
-        option.name == "--run-dir" || option.name == "--restart")
+        option.name == "--run-dir" || option.name == "--restart" ||
+        option.name == "--amend")
       continue;
     // Otherwise partita compile would write its program over the file of -o.
     bool isAmbiguous = !shared.find(option.name) &&

@@ -18,6 +18,15 @@
 
 namespace partita::driver {
 
+/// These say what a plain value of a config file spells, if it is such a word.
+bool isNull(llvm::StringRef text);
+std::optional<bool> booleanOf(llvm::StringRef text);
+/// Returns the text between quotes, if it has them. YAML leaves curly ones.
+std::optional<std::string> unquoted(llvm::StringRef text);
+
+bool takesInteger(const CommandLine::Option &option);
+bool mayLackValue(const CommandLine::Option &option);
+
 /// Sets the options and the model that the command's config files have and its
 /// words have not.
 llvm::Error applyConfigFiles(Command &command);

@@ -8,6 +8,7 @@
 #include "Compile.h"
 #include "Config.h"
 #include "HostOptions.h"
+#include "OptionsJson.h"
 #include "Results.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/FileSystem.h"
@@ -30,6 +31,8 @@ With --keep-best, these results are those of the best step.
 SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
 The same command then resumes, as does partita train --config RUN/config.yaml.
 partita export RUN writes the result so far, and --restart starts over.
+
+partita train --print-options ... checks the options, and prints them as JSON.
 )";
 
 class DriverTraining : public launch::Training {
@@ -108,6 +111,10 @@ void addRunOptions(Command &line, launch::Training &training) {
               "begin anew, and keep what the run directory holds in its "
               "directory earlier",
               training.beginsAnew);
+  line.text("--amend", "DIR",
+            "before resuming a run that --callback has paused: replace tensors "
+            "of its checkpoint by those in DIR",
+            training.amendment, Path::input);
   line.text("-o", "TRAINED.onnx",
             "the trained model (default: trained.onnx in the run directory, "
             "unless it is a pretrained model of more than 500 million "
@@ -151,6 +158,31 @@ void addRunOptions(Command &line, launch::Training &training) {
       training.hosts, training.remote);
 }
 
+/// Adds the defaults to what `line` has read. Returns why the options do not
+/// fit together, or "".
+std::string completeOptions(const Command &line, Compilation &compiler,
+                            DriverTraining &training) {
+  if (line.operands.size() != 1 || frontend::isIrFile(line.operands[0]))
+    return "expected one ONNX model";
+  for (const launch::Flag &flag : training.programFlags)
+    if (flag.name == "--seed" || flag.name == "--quiet")
+      compiler.parseSilently({flag.word()});
+  compiler.operands = line.operands;
+  compiler.completeMachines();
+  training.pipeline = compiler.options.pipeline;
+  training.build = compiler.build;
+  training.wantsOnnx = !training.trainedModel.empty();
+  std::string incomplete = training.complete(compiler.modelName());
+  compiler.options.pipeline = training.pipeline;
+  for (const std::string &error :
+       {compiler.check(), compiler.checkTarget(), incomplete})
+    if (!error.empty())
+      return error;
+  if (llvm::sys::fs::equivalent(line.operands[0], training.trainedModel))
+    return "-o names the model itself, which a resumed run needs unchanged";
+  return "";
+}
+
 } // namespace
 
 int runTrain(const Words &words) {
@@ -172,27 +204,18 @@ int runTrain(const Words &words) {
   borrowProgramOptions(line, training.programFlags,
                        PipelineOptions::kDefaultLr);
   line.epilogue(kTrainDefaults);
+  // This is no declared option, which a config file could give as well.
+  if (!words.empty() && words.front() == "--print-options")
+    return printOptions(line, {words.begin() + 1, words.end()}, [&] {
+      if (line.operands.empty())
+        line.operands.push_back("model.onnx");
+      return completeOptions(line, compiler, training);
+    });
   if (std::optional<int> code = line.parse(words))
     return *code;
-  if (line.operands.size() != 1 || frontend::isIrFile(line.operands[0]))
-    return line.usageError("expected one ONNX model");
-  for (const launch::Flag &flag : training.programFlags)
-    if (flag.name == "--seed" || flag.name == "--quiet")
-      compiler.parseSilently({flag.word()});
-  compiler.operands = line.operands;
-  compiler.completeMachines();
-  training.pipeline = compiler.options.pipeline;
-  training.build = compiler.build;
-  training.wantsOnnx = !training.trainedModel.empty();
-  std::string incomplete = training.complete(compiler.modelName());
-  compiler.options.pipeline = training.pipeline;
-  for (const std::string &error :
-       {compiler.check(), compiler.checkTarget(), incomplete})
-    if (!error.empty())
-      return line.usageError(error);
-  if (llvm::sys::fs::equivalent(line.operands[0], training.trainedModel))
-    return line.usageError(
-        "-o names the model itself, which a resumed run needs unchanged");
+  if (std::string conflict = completeOptions(line, compiler, training);
+      !conflict.empty())
+    return line.usageError(conflict);
 
   training.speeds = std::exchange(compiler.options.speeds, {});
 

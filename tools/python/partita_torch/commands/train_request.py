@@ -3,11 +3,10 @@
 """Reads the command line and the config file of `partita-torch train`."""
 
 import argparse
-import copy
 import dataclasses
 import json
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +21,6 @@ from .flags import (
 
 SUMMARY = "export, tokenise and train, with the defaults of fine-tuning"
 
-_MAX_CONFIG_BYTES = 1 << 20
 # These are Trainer's and TRL's names for the flags of export and tokenize.
 _COUNTERPARTS = {
     "dataset_name": "data",
@@ -128,97 +126,109 @@ def _make_parser() -> tuple[
     return parser, own
 
 
-def _key_of(name: str) -> str:
-    return (
-        name.strip()
-        .lstrip("-")
-        .lower()
-        .replace("-", "_")
-        .removeprefix("train.")
-    )
-
-
 def _refuse_counterpart(where: str, name: str) -> None:
-    if meant := _COUNTERPARTS.get(_key_of(name)):
+    if meant := _COUNTERPARTS.get(name.lstrip("-").lower().replace("-", "_")):
         raise InputError(
             f"{where}'{name}' is not known; did you mean '{meant}'?"
         )
 
 
-def _read_config(path: Path) -> dict[str, Any]:
-    import yaml  # type: ignore[import-untyped]
-
-    # `partita train` reads the file too, which a pipe does not allow.
-    if not path.is_file() or path.stat().st_size > _MAX_CONFIG_BYTES:
-        raise InputError(f"--config: '{path}' is no file of at most 1 MB")
-    try:
-        values = yaml.safe_load(path.read_bytes()) or {}
-    except (yaml.YAMLError, RecursionError) as error:
-        raise InputError(f"{path}: {' '.join(str(error).split())}") from None
-    if not isinstance(values, dict):
-        raise InputError(
-            f"{path}: expected keys with values, such as 'lr: 0.001'"
-        )
-    for name in values:
-        _refuse_counterpart(f"{path}: ", str(name))
-    return {
-        _key_of(str(name)): each
-        for name, each in values.items()
-        if each is not None
-    }
-
-
-def _convert(action: argparse.Action, value: Any, folder: Path) -> Any:
-    """Returns the value that the flag would give for one of a config file."""
+def _convert(
+    action: argparse.Action, item: Mapping[str, Any], folder: Path
+) -> Any:
+    """Returns what the flag would make of one value of a config file."""
+    text, value = item["text"], item["value"]
     if action.nargs == 0:
         if not isinstance(value, bool):
             raise argparse.ArgumentTypeError(
-                f"found '{value}', expected true or false"
+                f"found '{text}', expected true or false"
             )
         return value
-    if action.nargs in ("*", "+"):
-        one = copy.copy(action)
-        one.nargs = None
-        return [
-            _convert(one, x, folder)
-            for x in (value if isinstance(value, list) else [value])
-        ]
-    text = json.dumps(value) if isinstance(value, dict) else str(value)
-    if action.choices and text not in action.choices:
+    path = folder / os.path.expanduser(text)
+    if action.type is Path:
+        return path
+    if action.dest == "model" and path.is_dir():
+        return str(path)
+    if action.choices:
+        # As for the options of `partita train`, case does not matter.
+        if (choice := str(value).lower()) in action.choices:
+            return choice
         raise argparse.ArgumentTypeError(
             f"found '{text}', expected one of {', '.join(action.choices)}"
         )
-    if action.type is Path:
-        return folder / os.path.expanduser(text)
-    if (
-        action.dest == "model"
-        and (local := folder / os.path.expanduser(text)).is_dir()
-    ):
-        return str(local)
-    return action.type(text) if callable(action.type) else text
+    if not callable(action.type):
+        return text
+    return action.type(str(value) if type(value) is int else text)
+
+
+def _convert_entry(
+    action: argparse.Action, entry: Mapping[str, Any], folder: Path
+) -> Any:
+    """Does the same for all values of a key. Returns None for null."""
+    shape, items = entry["shape"], entry["values"]
+    takes_list = action.nargs in ("*", "+")
+    if shape == "scalar" and items[0]["value"] is None:
+        return None
+    if shape == "mapping" and action.metavar == "JSON":
+        members = {
+            x["key"]: x["text" if isinstance(x["value"], str) else "value"]
+            for x in items
+        }
+        items = [dict.fromkeys(("text", "value"), json.dumps(members))]
+    elif shape == "mapping" or (shape == "list" and not takes_list):
+        raise argparse.ArgumentTypeError(
+            f"found a {shape}, expected "
+            + ("a value or a list" if takes_list else "one value")
+        )
+    values = [_convert(action, each, folder) for each in items]
+    return values if takes_list else values[0]
+
+
+def _read_config(
+    flags: argparse.Namespace,
+    words: list[str],
+    own: Mapping[str, argparse.Action],
+) -> dict[str, Any]:
+    """Sets the flags that only the file has; returns the driver's options."""
+    # `partita train` reads the file more than once, which a pipe does not allow.
+    if flags.config and not flags.config.is_file():
+        raise InputError(f"--config: '{flags.config}' is no regular file")
+    # The run itself must pass over these keys too.
+    os.environ["PARTITA_CALLER_KEYS"] = ",".join([*own, *_COUNTERPARTS])
+    given, entries = driver.read_words(
+        words, {"config": flags.config} if flags.config else {}
+    )
+    for entry in entries:
+        key, place = entry["key"], entry["place"]
+        _refuse_counterpart(f"{place}: ", key)
+        try:
+            value = _convert_entry(own[key], entry, flags.config.parent)
+        except argparse.ArgumentTypeError as error:
+            raise InputError(
+                f"{place}: {key.replace('_', '-')}: {error}"
+            ) from None
+        if value is not None and getattr(flags, key) in (own[key].default, []):
+            setattr(flags, key, value)
+    return given
 
 
 def parse(argv: Sequence[str]) -> TrainRequest:
     """Exits with 2 for wrong usage."""
     parser, own = _make_parser()
     flags, unknown = parser.parse_known_intermixed_args(argv)
-    given: dict[str, Any] = {}
+    words = [
+        name if value is None else f"{name}={value}"
+        for name, value in flags.passed
+    ]
     try:
         for word in unknown:
             _refuse_counterpart("", word.partition("=")[0])
         if unknown:
-            driver.check_words(unknown[:1], {})
+            driver.read_words(unknown[:1], {})
             raise InputError(f"unexpected '{unknown[0]}'")
-        given = _read_config(flags.config) if flags.config else {}
+        given = _read_config(flags, words, own)
     except InputError as error:
         parser.error(str(error))
-    for key in given.keys() & own.keys():
-        try:
-            value = _convert(own[key], given.pop(key), flags.config.parent)
-        except argparse.ArgumentTypeError as error:
-            parser.error(f"{flags.config}: {key.replace('_', '-')}: {error}")
-        if getattr(flags, key) in (own[key].default, []):
-            setattr(flags, key, value)
     if not flags.model or not flags.data:
         parser.error(
             "expected a model and its data, such as: HuggingFaceTB/SmolLM2-135M-Instruct chats.jsonl"
@@ -226,12 +236,4 @@ def parse(argv: Sequence[str]) -> TrainRequest:
     if flags.validation_split and flags.eval_data:
         parser.error("--validation-split and --eval-data exclude each other")
     check_data_flags(parser, flags)
-    for key in given.keys() & {"run_dir", "cache_dir", "checkpoint"}:
-        given[key] = flags.config.parent / os.path.expanduser(str(given[key]))
-    os.environ["PARTITA_CALLER_KEYS"] = ",".join(own)
-    given |= {_key_of(name): value or True for name, value in flags.passed}
-    words = [
-        name if value is None else f"{name}={value}"
-        for name, value in flags.passed
-    ]
     return TrainRequest(parser, flags, words, given)
