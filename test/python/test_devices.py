@@ -421,3 +421,43 @@ def test_workers_do_not_start_cuda():
     assert pickled(loader) == first
     said = subprocess.check_output([sys.executable, "-c", WORKER], input=first)
     assert said.split() == [b"12.0", b"False"]
+
+
+@pytest.mark.full
+@on_gpu
+def test_a_script_trains_as_its_loop():
+    def step(module, batch):
+        with torch.autocast("cuda", enabled=module.is_mixed):
+            return F.mse_loss(module(batch[0]), batch[1].cuda())
+
+    def decay(module, _metrics):
+        assert devices_of(*module.state_dict().values()) == {"cuda"}
+        module.b.bias.data *= torch.full((4,), 0.5, device="cuda")
+
+    def optimizer_of(module):
+        rate = torch.tensor(0.01, device="cuda")
+        return torch.optim.AdamW(module.parameters(), rate, capturable=True)
+
+    module = Net(lambda m, x: m.b(m.norm(m.a(x))), norm=nn.RMSNorm(4)).cuda()
+    twin = copy.deepcopy(module)
+    module.is_mixed, twin.is_mixed = True, False
+    data = TensorDataset(torch.randn(8, 4).cuda(), torch.randn(8, 4))
+    loader, theirs = DataLoader(data, 4), optimizer_of(twin)
+    for _ in range(2):
+        for batch in loader:
+            theirs.zero_grad()
+            step(twin, batch).backward()
+            theirs.step()
+        decay(twin, {})
+
+    ours = optimizer_of(module)
+    options = dict(step=step, on_epoch_end=decay, epochs=2, target="cpu")
+    torch.set_default_device("cuda")
+    try:
+        partita_torch.train(module, loader, optimizer=ours, **options)
+    finally:
+        torch.set_default_device(None)
+    torch.testing.assert_close(
+        (module.state_dict(), ours.state_dict()["state"]),
+        (twin.state_dict(), theirs.state_dict()["state"]),
+    )

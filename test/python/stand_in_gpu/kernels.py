@@ -7,6 +7,7 @@ import functools
 import warnings
 
 import torch
+from torch._decomp import decomposition_table
 from torch.utils._pytree import tree_map
 
 # These launch no kernel, and so remain PyTorch's own.
@@ -59,6 +60,8 @@ def compute(operator, name, args, kwargs):
         args = args[0].float(), args[1], False
     elif name.endswith("softmax_backward_data"):
         return operator(*args[:3], args[0].dtype).to(args[3])
+    elif name == "_fused_rms_norm_backward":
+        return decomposition_table[operator](*args)
     return operator(*args, **kwargs)
 
 
