@@ -76,6 +76,10 @@ def planned_program():
     return "./planned"
 
 
+def any_program():
+    return planned_program() if Path("plan.json").exists() else compiled()
+
+
 def stored_ir():
     """The arguments that compile the IR of each phase."""
     paths = sorted(Path("ir").glob("*.mlir"))
@@ -95,7 +99,7 @@ def check_plan():
 def check_flags():
     for line in Path("flags.txt").read_text().splitlines():
         name, *flags = line.split()
-        tool = [planned_program()] if name == "PROGRAM" else ["partita", name]
+        tool = [any_program()] if name == "PROGRAM" else ["partita", name]
         words = set(re.findall(r"[\w-]+", run(*tool, "--help")))
         assert words.issuperset(flags), (name, set(flags) - words)
 
@@ -166,11 +170,14 @@ def check_trace():
     assert calls and all(call["seconds_measured"] > 0 for call in calls), calls
 
 
-def expect_resumption(program, checkpoint, metrics, done=1, tolerance=1e-4):
+def expect_resumption(
+    program, checkpoint, metrics, done=1, tolerance=1e-4, options=""
+):
     """The released run wrote its checkpoint after `done` of its steps."""
     steps = str(len(read_metrics(metrics)[1]))
     Path("rest").unlink(missing_ok=True)
     flags = ["--data", "data", "--epochs", steps, "--steps", steps]
+    flags += options.split()
     said = run(program, *flags, "--resume", checkpoint, "--metrics", "rest")
     assert "the plan has changed" not in said, said
     np.testing.assert_allclose(
@@ -266,6 +273,38 @@ def check_remap():
     run("partita", "compile", "remap.mlir", "-o", "remap")
     run("./remap", "--data", "data", "--epochs", "3", "--metrics", "remapped")
     expect_same_losses("remapped", "remap.jsonl")
+
+
+def check_muon():
+    assert "proved" in run("partita", "check", "muon-certificate.json")
+    flags = "--optimizer muon --group 4.*:optimizer=adafactor".split()
+    program = compiled("--plan", "muon-plan.json", *flags)
+    options = "--no-shuffle --schedule-table rates.csv"
+    expect_resumption(
+        program, "muon-checkpoint", "muon.jsonl", 2, 1e-4, options
+    )
+
+
+def check_own_data():
+    """The checkpoint also has the state of a schedule that follows evaluations."""
+    program = compiled("--plan", "sites-plan.json")
+    options = (
+        "--own-data --eval-every 1 --lr-schedule plateau "
+        "--plateau-patience 0 --plateau-threshold 0.5"
+    )
+    expect_resumption(
+        program, "sites-checkpoint", "sites.jsonl", 3, 1e-4, options
+    )
+
+
+def check_exported_step():
+    flags = "--batch 4 --loss mse --lr 0.1".split()
+    run("partita", "compile", "step/model.onnx", *flags, "-o", "stepper")
+    run(
+        "./stepper",
+        *"--data step/data.npz --no-shuffle --metrics steps".split(),
+    )
+    expect_same_losses("steps", "step/metrics.jsonl")
 
 
 if __name__ == "__main__":
