@@ -224,6 +224,24 @@ def test_own_loss(h):
         h.expect_evaluation(model(x, labels))
 
 
+@forms("cpu")
+def test_the_search_with_a_count_of_the_whole_batch(h):
+    """It looks up class weights, which is no layer that a plan could name."""
+    x, labels = randn(16, 5), randint(40, (16,))
+    labels[:3] = -100
+    write_data(x=x, labels=labels)
+    weights = torch.rand(40)
+    model = Model(
+        lambda m, x, y: F.cross_entropy(m.fc(x), y, weights) + m.fc(x).mean(),
+        fc=nn.Linear(5, 40),
+    )
+    export(model, {"x": x, "labels": labels}, 8)
+    flags = "--loss output:y --ranks 2 --micro-batch 2"
+    run("partita", "plan", "model.onnx", *flags.split(), "-o", "plan.json")
+    h.compile("--loss output:y --plan plan.json")
+    h.expect_training(model, lambda m, r: m(x[r], labels[r]), 8, 2)
+
+
 @forms("cpu", full="cpu-plans cuda")
 def test_batch_norm(h):
     """As PyTorch users accumulate: statistics are those of a micro-batch."""

@@ -323,11 +323,15 @@ private:
       bool isJoin = from.size() > 1 && isBig(operation) &&
                     graph.signatures[operation.signature].isPointwise &&
                     sizeOf(operation) >= largest.lookup(operation.layer);
-      // What is made of constants is no layer that a plan could name.
+      // What is made of constants is no layer that a plan could name. Nor is
+      // what the compiler has added without a name, such as the count of the
+      // whole batch's labels.
       bool isGenerated = graph.tensors[operation.results[0]].isGenerated;
+      bool isUnnamed = isa<UnknownLoc>(sources[i]->getLoc());
       if (operation.pin.forward >= 0) {
         from = {graph.operations[operation.pin.forward].anchor};
-      } else if ((isDecision(sources[i]) && !isGenerated) || isJoin) {
+      } else if (!isUnnamed &&
+                 ((isDecision(sources[i]) && !isGenerated) || isJoin)) {
         operation.anchor = int(graph.anchors.size());
         Anchor anchor;
         anchor.operation = int(i);
