@@ -16,7 +16,8 @@ from ..models.preprocessing import image_options
 from ..text import data_folder
 from ..text.packed_rows import require_packable
 from ..text.records import Preference
-from ..text.tokenization import fingerprint, load_tokenizer
+from ..models.tokenizer import load_tokenizer
+from ..text.tokenization import fingerprint
 
 
 def load_vision(flags: argparse.Namespace) -> Any:

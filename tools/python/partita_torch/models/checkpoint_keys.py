@@ -13,7 +13,7 @@ import torch
 from transformers.core_model_loading import revert_weight_conversion
 
 from ..exporting.libraries.dense_experts import unmarked_stacks
-from ..exporting.libraries.experts import keys_of_experts
+from .expert_keys import keys_of_experts
 from .pretrained import without_weights
 
 

@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ..errors import InputError, summary
-from ..text.tokenization import is_model_token, load_tokenizer, pad_id
+from ..exporting.versions import checking_versions
 from . import block_scaled
 from .heads import require_backbone
 from .hub import Pretrained, StoredTensor, fresh_names, stored_tensors
 from .stored_adapter import apply_adapter, has_adapter, refuse_bare_adapter
+from .tokenizer import is_model_token, load_tokenizer, pad_id
 from .vocabulary import grow_vocabulary
 
 if TYPE_CHECKING:
@@ -98,7 +99,10 @@ def load_for_tracing(
         is_timm = "architecture" in _read_config(name)
         import torch
 
-        with torch.random.fork_rng(devices=[]):
+        with (
+            checking_versions("transformers"),
+            torch.random.fork_rng(devices=[]),
+        ):
             torch.default_generator.manual_seed(seed)
             if is_timm:
                 loaded = _load_timm(name, task, num_labels)
@@ -355,7 +359,7 @@ def _load_weights(
     may_resize: bool,
 ) -> Pretrained:
     """Loads the checkpoint itself, without an adapter that lies beside it."""
-    from ..exporting.libraries.experts import with_stacked_experts
+    from .expert_keys import with_stacked_experts
     from .hollow import load_hollow
 
     options = {

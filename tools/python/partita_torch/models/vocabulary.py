@@ -5,8 +5,8 @@
 import contextlib
 
 from ..errors import InputError
-from ..text.tokenization import load_tokenizer
 from .hub import Pretrained
+from .tokenizer import load_tokenizer
 
 
 def grow_vocabulary(name: str, loaded: Pretrained, size: int) -> None:

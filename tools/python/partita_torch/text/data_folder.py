@@ -15,6 +15,7 @@ import numpy as np
 
 from ..errors import InputError
 from ..models import pretrained
+from ..models.tokenizer import is_model_token, load_tokenizer, pad_id
 from ..splits import split_stream
 from ..staging import staged
 from . import samples
@@ -36,14 +37,7 @@ from .records import (
 )
 from .rows import ArrayFile, Row, joined_rows, separate_rows
 from .samples import Encoder, Encoding, Sample
-from .tokenization import (
-    VocabularyCheck,
-    fingerprint,
-    is_model_token,
-    load_tokenizer,
-    pad_id,
-    special_ids,
-)
+from .tokenization import VocabularyCheck, fingerprint, special_ids
 
 MASK_PROBABILITY = 0.15
 # Records per call of the tokenizer, whose results are large Python objects.
