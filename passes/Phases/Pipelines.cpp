@@ -16,7 +16,6 @@
 #include "dialects/NN/IR/Pretrained.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "mlir/Transforms/Passes.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Directions/Passes.h"
 #include "passes/Fuse/Passes.h"
@@ -406,7 +405,7 @@ void partita::addPhase(OpPassManager &manager, Phase phase,
   switch (phase) {
   case Phase::import:
     // Duplicate constants and reads of one weight.
-    manager.addPass(createCSEPass());
+    manager.addPass(createCrossPassCSE());
     return manager.addPass(createVerifyImport());
   case Phase::train:
     return addTrain(manager, options);

@@ -5,7 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/Dominance.h"
 #include "mlir/IR/PatternMatch.h"
@@ -30,8 +32,24 @@ struct CrossPassCSEPass : impl::CrossPassCSEBase<CrossPassCSEPass> {
         marked[op] = attributes;
     });
     IRRewriter rewriter(&getContext());
+    // A batch norm counts as pure, although each call updates its statistics.
+    // So each gets a number meanwhile, and an unused one becomes a result.
+    SmallVector<Operation *> exits;
+    int64_t calls = 0;
+    getOperation().walk([&](nn::BatchNormOp norm) {
+      if (norm.getMode() == nn::BatchNormMode::frozen)
+        return;
+      marked.try_emplace(norm, norm->getRawDictionaryAttrs());
+      norm->setAttr("call", rewriter.getI64IntegerAttr(calls++));
+      if (!norm->hasAttr(nn::kUnusedNormAttr))
+        return;
+      Operation *exit = exits.emplace_back(norm->getBlock()->getTerminator());
+      exit->insertOperands(exit->getNumOperands(), norm->getResults());
+    });
     eliminateCommonSubExpressions(rewriter, getAnalysis<DominanceInfo>(),
                                   getOperation());
+    for (Operation *exit : exits)
+      exit->eraseOperand(exit->getNumOperands() - 1);
     getOperation().walk([&](Operation *op) {
       if (DictionaryAttr attributes = marked.lookup(op))
         op->setDiscardableAttrs(attributes);

@@ -347,7 +347,8 @@ def CrossPassCSE : Pass<"partita-cross-pass-cse", "::mlir::ModuleOp"> {
   let summary = "eliminate common subexpressions, whatever their nn.pass";
   let description = [{
     What: MLIR's CSE, except that operations which differ only in `nn.pass` are
-    merged too.
+    merged too. Batch norms that update their statistics are never merged, and
+    one with `for_statistics` stays although nothing reads it.
 
     Needs: nothing.
 

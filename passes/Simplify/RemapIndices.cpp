@@ -13,6 +13,7 @@
 
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/RemapTable.h"
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
@@ -93,7 +94,7 @@ public:
     // Backwards, so that the outermost of nested concatenations is found first.
     for (Operation &op :
          llvm::make_early_inc_range(llvm::reverse(function.front()))) {
-      if (isOpTriviallyDead(&op)) {
+      if (isDead(&op)) {
         op.erase();
         continue;
       }

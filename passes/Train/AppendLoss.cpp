@@ -528,6 +528,7 @@ private:
   }
 
   void finishStep(func::FuncOp step) {
+    keepNormsBeside(step, chosenResult(step));
     Value losses = buildLosses(step).losses;
     OpBuilder builder(step.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));

@@ -11,6 +11,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Train/Modes.h"
 #include "passes/Train/Passes.h"
 
 using namespace mlir;
@@ -168,24 +169,6 @@ Value expandDropout(OpBuilder &builder, DropoutOp op, bool training) {
       builder.getDenseI64ArrayAttr(shape), builder.getDenseI64ArrayAttr(start),
       DenseI64ArrayAttr(), IntegerAttr(), UnitAttr());
   return builder.create<MulOp>(op.getLoc(), op.getX(), mask);
-}
-
-/// Returns the value of a scalar condition that only asks whether dropout is
-/// off. ONNX has no other way to ask for the mode, so the Python package
-/// compares 1 with its dropout; with `--dropout off` that is a constant.
-std::optional<bool> isDropoutOff(Value condition, bool training) {
-  if (tensorType(condition).getRank() != 0)
-    return std::nullopt;
-  if (auto constant = condition.getDefiningOp<ConstantOp>())
-    return cast<DenseElementsAttr>(constant.getValue()).getSplatValue<bool>();
-  while (auto reshape = condition.getDefiningOp<ReshapeOp>())
-    condition = reshape.getX();
-  auto compare = condition.getDefiningOp<CompareOp>();
-  auto dropout = compare ? compare.getA().getDefiningOp<DropoutOp>() : nullptr;
-  if (!dropout || compare.getPredicate() != Predicate::eq ||
-      splatValue(dropout.getX()) != 1.0 || splatValue(compare.getB()) != 1.0)
-    return std::nullopt;
-  return !training || dropout.getRatio().isZero();
 }
 
 /// Keeps of each choice between the modes the side that `function` runs.

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/IR/Iterators.h"
 
@@ -150,7 +151,7 @@ std::optional<int64_t> partita::nn::batchOf(FunctionOpInterface function) {
 
 void partita::nn::eraseDeadOperations(Operation *root) {
   root->walk<WalkOrder::PostOrder, ReverseIterator>([&](Operation *op) {
-    if (op != root && isOpTriviallyDead(op))
+    if (op != root && isDead(op))
       op->erase();
   });
 }

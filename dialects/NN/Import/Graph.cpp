@@ -12,6 +12,7 @@
 
 #include "dialects/NN/Import/Graph.h"
 
+#include "dialects/NN/Import/TorchMetadata.h"
 #include "llvm/ADT/STLExtras.h"
 #include <queue>
 #include <utility>
@@ -383,7 +384,9 @@ void Graph::dropUnneeded() {
   }
   std::vector<GraphNode> kept;
   for (const GraphNode &node : llvm::reverse(nodes)) {
-    if (operatorName(*node.proto) != "partita::Assume" &&
+    bool hasEffect = operatorName(*node.proto) == "partita::Assume" ||
+                     !metadataOf(*node.proto, "partita.unused_norm").empty();
+    if (!hasEffect &&
         llvm::none_of(node.proto->output(), [&](const std::string &output) {
           return needed.contains(output);
         }))

@@ -14,6 +14,7 @@
 #include "dialects/NN/Import/Importer.h"
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/OperatorTable.h"
@@ -254,9 +255,13 @@ void Importer::listFloat32Nodes() {
 
 void Importer::demoteUntrained() {
   // A parameter is trained only where floating-point values lead from it to an
-  // output.
+  // output. One that leads to an unused norm is read by the step, so it stays
+  // a parameter, which gets no gradient.
   SmallVector<Operation *> pending = {
       function.getBody().front().getTerminator()};
+  for (BatchNormOp norm : function.getOps<BatchNormOp>())
+    if (norm->hasAttr(kUnusedNormAttr))
+      pending.push_back(norm);
   llvm::DenseSet<Operation *> reached;
   while (!pending.empty()) {
     Operation *op = pending.pop_back_val();

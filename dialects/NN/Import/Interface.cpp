@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
 
@@ -169,7 +170,7 @@ void Importer::finishFunction() {
 
   // Folding and decompositions leave operations behind that nothing reads.
   for (Operation &op : make_early_inc_range(reverse(body)))
-    if (!isa<ReadOp>(op) && isOpTriviallyDead(&op))
+    if (!isa<ReadOp>(op) && isDead(&op))
       op.erase();
   limitInputs(function);
 }

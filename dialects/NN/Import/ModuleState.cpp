@@ -15,6 +15,7 @@
 
 #include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/Pretrained.h"
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/Json.h"
@@ -39,7 +40,8 @@ static llvm::DenseSet<Operation *> findEvalOnly(Block &forward) {
             &use == &select.getBMutable());
   };
   for (Operation &op : reverse(forward))
-    if (!op.use_empty() && all_of(op.getUses(), isOfEval))
+    if (!op.use_empty() && !op.hasAttr(kUnusedNormAttr) &&
+        all_of(op.getUses(), isOfEval))
       found.insert(&op);
   return found;
 }

@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/UnusedNorms.h"
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
@@ -169,9 +170,20 @@ LogicalResult buildBatchNorm(NodeContext &c) {
     return success();
   }
   bool unbiased = updated && c.getImporter().file.restoration.isFromPyTorch;
-  c.set(0, c.create<BatchNormOp>(x, gamma, beta, mean, variance,
-                                 llvm::APFloat(*epsilon),
-                                 llvm::APFloat(momentum), mode, unbiased));
+  Value y = c.create<BatchNormOp>(x, gamma, beta, mean, variance,
+                                  llvm::APFloat(*epsilon),
+                                  llvm::APFloat(momentum), mode, unbiased);
+  c.set(0, y);
+  bool isUnused =
+      !c.wants(0) || !metadataOf(*c.node.proto, "partita.unused_norm").empty();
+  if (!updated || !isUnused)
+    return success();
+  if (c.getImporter().data.tracedBatch == 1)
+    return c.error("only its running statistics are needed, which cannot be "
+                   "extended from the file's batch of 1 to another; export "
+                   "the model with a dynamic batch, or with that of the "
+                   "training");
+  y.getDefiningOp()->setAttr(kUnusedNormAttr, c.builder.getUnitAttr());
   return success();
 }
 
