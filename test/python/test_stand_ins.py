@@ -13,9 +13,11 @@ from steps import losses_of, train
 from torch import nn
 from torch.nn import functional as F
 from train_harness import Model, expect_close, expect_text, forms, write_data
+from transformers.loss.loss_d_fine import DFineForObjectDetectionLoss
 from transformers.loss.loss_deformable_detr import (
     DeformableDetrForObjectDetectionLoss,
 )
+from transformers.loss.loss_deimv2 import Deimv2ForObjectDetectionLoss
 from transformers.loss.loss_for_object_detection import ForObjectDetectionLoss
 from transformers.models.wav2vec2.modeling_wav2vec2 import _compute_mask_indices
 
@@ -141,6 +143,51 @@ def test_detection_with_any_number_of_objects(h, loss, classes):
     data["classes"][5, 0] = 3
     write_data(**data)
     expect_text(h.start(status=1), "a class from 0 to 2", "sample 5 of")
+
+
+class CornerDetector(nn.Linear):
+    """Has three decoder layers of five queries, with nine bins for each side."""
+
+    def __init__(self, loss):
+        super().__init__(6, 3 * 5 * (3 + 4 + 4 + 4 * 9))
+        self.loss = loss
+        self.config = transformers.Deimv2Config(num_labels=3, max_num_bins=8)
+
+    def forward(self, x, classes, true):
+        y = super().forward(x).view(x.shape[0], 3, 5, -1)
+        logits, boxes, points, corners = y.split([3, 4, 4, 36], 3)
+        boxes = boxes.sigmoid()
+        labels = [
+            dict(class_labels=c, boxes=b)
+            for c, b in zip(classes, true, strict=True)
+        ]
+        loss, *_ = self.loss(
+            *(logits[:, 2], labels, x.device, boxes[:, 2], self.config),
+            *(logits, boxes, logits[:, 0].flip(2), boxes[:, 0].flip(2)),
+            predicted_corners=corners,
+            # Some sides of the true boxes lie beyond the outermost bins.
+            initial_reference_points=(3 * points).sigmoid(),
+        )
+        return loss / 10
+
+
+@pytest.mark.full
+@forms("cpu")
+@pytest.mark.parametrize(
+    "loss", [Deimv2ForObjectDetectionLoss, DFineForObjectDetectionLoss]
+)
+def test_detection_by_distributions_of_corners(h, loss):
+    module = CornerDetector(loss)
+    data = dict(
+        x=torch.randn(12, 6),
+        classes=torch.randint(3, (12, 2)),
+        boxes=0.2 + 0.4 * torch.rand(12, 2, 4),
+    )
+    export(module, **data)
+    h.compile("--batch 4 --loss output:y --ranks 2")
+    h.expect_training(
+        module, lambda m, rows: m(*(x[rows] for x in data.values())), 4, 3
+    )
 
 
 @forms("cpu cuda")

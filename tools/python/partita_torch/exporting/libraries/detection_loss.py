@@ -28,8 +28,10 @@ class Targets(NamedTuple):
     valid: torch.Tensor
 
 
-def _generalized_iou(a: torch.Tensor, b: torch.Tensor) -> torch.Tensor:
-    """Takes boxes by their centres and sizes."""
+def overlap(
+    a: torch.Tensor, b: torch.Tensor
+) -> tuple[torch.Tensor, torch.Tensor]:
+    """Returns the IoU and the generalised IoU of boxes of centres and sizes."""
 
     def area(sides: torch.Tensor) -> torch.Tensor:
         return sides[..., 0] * sides[..., 1]
@@ -39,7 +41,8 @@ def _generalized_iou(a: torch.Tensor, b: torch.Tensor) -> torch.Tensor:
     shared = area((torch.minimum(*highs) - torch.maximum(*lows)).clamp(min=0))
     hull = area(torch.maximum(*highs) - torch.minimum(*lows))
     union = area(highs[0] - lows[0]) + area(highs[1] - lows[1]) - shared
-    return shared / union - (hull - union) / hull
+    iou = shared / union
+    return iou, iou - (hull - union) / hull
 
 
 def _cost(
@@ -61,7 +64,7 @@ def _cost(
     return (
         matcher.bbox_cost * (own - true).abs().sum(3)
         + matcher.class_cost * of_class
-        - matcher.giou_cost * _generalized_iou(own, true)
+        - matcher.giou_cost * overlap(own, true)[1]
     )
 
 
@@ -119,7 +122,7 @@ def _layer_losses(
         .where(valid, 0)
         .sum()
         / count,
-        "loss_giou": (1 - _generalized_iou(matched, targets.boxes))
+        "loss_giou": (1 - overlap(matched, targets.boxes)[1])
         .where(valid, 0)
         .sum()
         / count,

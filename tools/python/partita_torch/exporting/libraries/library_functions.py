@@ -17,12 +17,13 @@ from unittest import mock
 import numpy as np
 import torch
 
+from ..source_lines import calling_frame
+from ..tracing.matching import concatenate, linear_sum_assignment
+from ..tracing.value_reads import ValueReads
+from . import dfine_loss
 from .detection_loss import image_loss
 from .image_positions import rope_index
-from ..tracing.matching import concatenate, linear_sum_assignment
-from ..source_lines import calling_frame
 from .spec_augment import mask_spans
-from ..tracing.value_reads import ValueReads
 
 # These are the owners of a function, its name, and its stand-in.
 _Row = tuple[Iterable[Any], str, Callable[..., Any]]
@@ -50,6 +51,24 @@ def _of_draws() -> list[_Row]:
         (_loaded("transformers.models."), "_compute_mask_indices", mask_spans),
         ([np.random, random], "random", _layer_drop_number),
         ([np.random, random], "uniform", _layer_drop_number),
+    ]
+
+
+def _of_dfine() -> list[_Row]:
+    def owners(source: str, name: str) -> list[Any]:
+        found = _loaded(f"transformers.loss.loss_{source}")
+        return [getattr(x, name, None) for x in found]
+
+    deim = owners("deimv2", "Deimv2Loss")
+    return [
+        (deim, "_get_dense_o2o_indices", dfine_loss.union_of_matchings),
+        (owners("rt_detr", "RTDetrLoss"), "loss_boxes", dfine_loss.box_losses),
+        (owners("d_fine", "DFineLoss"), "loss_local", dfine_loss.corner_losses),
+        (
+            _loaded("transformers.loss.loss_d_fine"),
+            "translate_gt",
+            dfine_loss.nearest_bins,
+        ),
     ]
 
 
@@ -87,6 +106,7 @@ def library_stand_ins(
     return _replacing(
         [
             *_of_draws(),
+            *_of_dfine(),
             (_loaded(), "linear_sum_assignment", linear_sum_assignment),
             ([np], "concatenate", concatenate),
             (criteria, "forward", functools.partial(image_loss, reads)),
