@@ -73,6 +73,22 @@ def test_dropout(path, dropout):
         np.testing.assert_allclose(output, kept * x.numpy() / keep, rtol=1e-5)
 
 
+def test_a_step_may_move_modules(path):
+    def forward(m, x):
+        scale = nn.Module()
+        scale.w = nn.Parameter(torch.tensor([3.0]).double(), False)
+        return m.fc.to(x.device)(x) * scale.to(x.device).float().w
+
+    module, x = Net(forward, fc=nn.Linear(3, 3)), torch.randn(2, 3)
+    export(module, x, path, input_names=["x"])
+    np.testing.assert_allclose(
+        evaluate(path, x=x)[0], module(x).detach(), atol=1e-5
+    )
+    module = Net(lambda m, x: m.fc.double()(x.double()), fc=nn.Linear(3, 3))
+    with pytest.raises(InputError, match="converts the parameter 'weight'"):
+        export(module, x, path)
+
+
 def test_keep_modes(path):
     module = nn.Sequential(nn.Linear(3, 3), nn.BatchNorm1d(3).eval())
     export(module, torch.rand(2, 3), path, keep_modes=True)

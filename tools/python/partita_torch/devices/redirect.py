@@ -14,7 +14,8 @@ from unittest import mock
 
 import torch
 from torch.overrides import TorchFunctionMode
-from torch.utils._device import DeviceContext
+
+from ..exporting.torch_internals import DeviceContext
 
 
 def is_gpu(device: object) -> bool:

@@ -10,11 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from torch._subclasses import FakeTensorMode
-from torch.utils._pytree import tree_map_only
 
 from ..errors import InputError, summary
 from .snapshot import untouched
+from .torch_internals import FakeTensorMode, tree_map_only
 
 _LIBRARIES = Path(torch.__file__).parent, Path(__file__).parents[1]
 # These errors say that a tensor has no values, which is no fault of the inputs.

@@ -22,6 +22,8 @@ class Lessons:
     # Code with these globals calls int() on a written tensor.
     int_scopes: list[dict[str, Any]] = dataclasses.field(default_factory=list)
     calls_autograd: bool = False
+    # Some batch norm reaches no result, and would be dropped as dead code.
+    keeps_norms: bool = False
     # If this is set, it tells why no custom backward can be exported.
     backward_failure: str = ""
     # The calls at these places take their sizes from the example.

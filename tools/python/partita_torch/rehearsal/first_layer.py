@@ -17,10 +17,10 @@ from typing import Any
 import numpy as np
 import onnx_ir as ir
 import torch
-from torch.utils._pytree import tree_leaves
 
 from ..exporting.nodes import scopes_of
 from ..exporting.onnx.stored_state import writes_of
+from ..exporting.torch_internals import tree_leaves
 from .eager import EagerStep
 from .editing import Editor
 from .fixed_draws import pattern, pattern_in_graph

@@ -14,12 +14,12 @@ from typing import Any
 
 import onnx_ir as ir
 import torch
-from torch.utils._python_dispatch import TorchDispatchMode
 
-from ..exporting.tracing.draws import respelled
-from ..exporting.onnx.evaluation import MODE_DROPOUT, is_draw
 from ..exporting.libraries.library_functions import drawing_with_torch
 from ..exporting.nodes import fx_target
+from ..exporting.onnx.evaluation import MODE_DROPOUT, is_draw
+from ..exporting.torch_internals import TorchDispatchMode, reference_exponential
+from ..exporting.tracing.draws import respelled
 from .editing import Editor
 from .outcome import SkippedError
 
@@ -147,7 +147,7 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
             return result.copy_((self._draw("uniform", result) * bound).floor())
         if kind is aten.exponential_:
             with self:
-                formula = torch._refs.exponential(*args, **kwargs)
+                formula = reference_exponential(*args, **kwargs)
             return args[0].copy_(formula)
         raise SkippedError(f"the draws of {kind} cannot be made alike")
 

@@ -11,6 +11,8 @@ from unittest import mock
 import torch
 from torch import Tensor
 
+from ..torch_internals import decomposition_table, reference_squeeze
+
 aten, prims = torch.ops.aten, torch.ops.prims
 
 
@@ -118,7 +120,7 @@ def _stable_sort(
 def _squeeze(x: Tensor, dims: list[int]) -> Tensor:
     # The plain form makes an alias that ONNX lacks if there is nothing to drop.
     if x.dim() and any(x.shape[d] == 1 for d in dims):
-        return torch._refs.squeeze(x, dims)
+        return reference_squeeze(x, dims)
     return x.view(x.shape)
 
 
@@ -174,4 +176,4 @@ _DECOMPOSITIONS: dict[Any, Callable[..., Any]] = {
 
 def further_decompositions() -> contextlib.AbstractContextManager[object]:
     """The exporter takes these only where it has no translation of its own."""
-    return mock.patch.dict(torch._decomp.decomposition_table, _DECOMPOSITIONS)
+    return mock.patch.dict(decomposition_table, _DECOMPOSITIONS)

@@ -15,21 +15,13 @@ from torch.fx import Graph, Node
 from torch.fx.experimental.symbolic_shapes import has_free_unbacked_symbols
 from torch.fx.node import map_arg
 
-from ..tracing.example_values import name_of
-from ..tracing.masks import is_static
 from ..nodes import call_like
+from ..torch_internals import OpOverload
+from ..tracing.example_values import name_of
+from ..tracing.masks import POINTWISE_LOSSES, is_static
 
 _aten = torch.ops.aten
 _NONE, _MEAN, _SUM = range(3)
-# The place of `reduction` among the arguments of each point-wise loss.
-_LOSSES = {
-    _aten.mse_loss.default: 2,
-    _aten.l1_loss.default: 2,
-    _aten.smooth_l1_loss.default: 2,
-    _aten.huber_loss.default: 2,
-    _aten.binary_cross_entropy.default: 3,
-    _aten.binary_cross_entropy_with_logits.default: 4,
-}
 _REDUCTIONS = {_aten.mean.default: _MEAN, _aten.sum.default: _SUM}
 _ALSO_POINTWISE = ("contiguous", "detach", "dropout", "square", "to")
 # These work along the axes that their second argument names.
@@ -45,15 +37,6 @@ _ALONG_AXES = (
     "squeeze",
     "sum",
 )
-
-
-def assume_equal_selections(function: object, args: tuple[Any, ...]) -> None:
-    """Lets a loss compare the sizes of two selections while it is traced."""
-    names = (loss._opname for loss in _LOSSES)
-    if getattr(function, "__name__", "") in names and len(args) > 1:
-        for sizes in zip(args[0].shape, args[1].shape, strict=False):
-            if all(map(has_free_unbacked_symbols, sizes)):
-                torch._check(sizes[0] == sizes[1])
 
 
 def mask_selections(graph: Graph) -> bool:
@@ -88,7 +71,7 @@ def _is_same(a: Any, b: Any) -> bool:
 
 
 def _is_pointwise(node: Node) -> bool:
-    if not isinstance(node.target, torch._ops.OpOverload):
+    if not isinstance(node.target, OpOverload):
         return False
     return not node.target._schema.is_mutable and (
         torch.Tag.pointwise in node.target.tags
@@ -157,7 +140,7 @@ class _Rewriter:
             return
         elif node.target in _REDUCTIONS and not node.kwargs:
             self._end(node, common, _REDUCTIONS[node.target])
-        elif node.target in _LOSSES and not node.kwargs:
+        elif node.target in POINTWISE_LOSSES and not node.kwargs:
             self._visit_loss(node, common)
         elif _is_pointwise(node):
             self._continue(node, common, node.args)
@@ -276,7 +259,7 @@ class _Rewriter:
         self.has_changed = True
 
     def _visit_loss(self, node: Node, like: _Selection) -> None:
-        place, args = _LOSSES[node.target], _arguments(node)
+        place, args = POINTWISE_LOSSES[node.target], _arguments(node)
         reduction, args[place] = args[place], _NONE
         self._end(node, self._on_all(node, like, args), reduction)
 

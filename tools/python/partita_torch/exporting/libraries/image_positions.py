@@ -11,8 +11,8 @@ from typing import Any
 
 import numpy as np
 import torch
-from torch.utils._pytree import tree_leaves, tree_map_only
 
+from ..torch_internals import tree_leaves, tree_map_only
 from ..tracing.example_values import Origin, untraced
 from ..tracing.value_reads import ValueReads
 

@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import torch
-from torch.utils._pytree import tree_map
+
+from ..torch_internals import tree_map
 
 _BY_LENGTH = {"longrope", "dynamic"}
 

@@ -9,9 +9,10 @@ import onnx_ir as ir
 import torch
 from torch import nn
 
-from ..onnx.evaluation import is_draw
 from ..lessons import Lessons
 from ..nodes import scopes_of
+from ..onnx.evaluation import is_draw
+from ..torch_internals import BatchNorm
 
 # Apart from dropout, eval mode gives these only other kernels.
 _ALIKE_IN_BOTH = (
@@ -63,7 +64,7 @@ def enter_evaluation(
     } - {name for x in training if is_draw(x) for name in scopes_of(x)}
 
     def is_spared(name: str, layer: nn.Module) -> bool:
-        if isinstance(layer, nn.modules.batchnorm._BatchNorm):
+        if isinstance(layer, BatchNorm):
             # Its derivative, as the step takes it, depends on the mode too.
             mean = f"{name}.running_mean".lstrip(".")
             return mean not in lessons.written and not lessons.calls_autograd

@@ -2,7 +2,8 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Spares PyTorch's exporter work that it repeats, or that no graph needs.
 
-None of this changes a result, so what a version of PyTorch lacks is passed over.
+None of this changes a result, but each shortcut relies on how PyTorch works
+inside. So an untested version gets none.
 """
 
 import contextlib
@@ -17,6 +18,9 @@ from unittest import mock
 
 import torch
 from torch.fx.experimental.proxy_tensor import get_proxy_mode
+
+from ..torch_internals import HigherOrderOperator, OpOverload
+from ..versions import CORE, untested
 
 
 @functools.cache
@@ -57,8 +61,8 @@ def _once_by_stack(captured: Any) -> Any:
 
 def _promoting_only(run_node: Callable[..., Any]) -> Any:
     """Type promotion runs every node again, although most have no rule."""
-    from torch.onnx._internal.fx.passes.type_promotion import (
-        get_type_promotion_rule,
+    get_type_promotion_rule = pkgutil.resolve_name(
+        "torch.onnx._internal.fx.passes.type_promotion.get_type_promotion_rule"
     )
 
     def run(interpreter: Any, node: torch.fx.Node) -> Any:
@@ -87,11 +91,11 @@ def _is_plain(graph: torch.fx.Graph) -> bool:
     touched = graph.output_node().all_input_nodes
     for node in graph.nodes:
         if node.meta.get("unbacked_bindings") or isinstance(
-            node.target, torch._ops.HigherOrderOperator
+            node.target, HigherOrderOperator
         ):
             return False
         if (
-            isinstance(node.target, torch._ops.OpOverload)
+            isinstance(node.target, OpOverload)
             and node.target._schema.is_mutable
         ):
             touched.append(node)
@@ -120,7 +124,7 @@ def _without_dry_run(run: Callable[..., Any]) -> Any:
 
 
 # Each member has a function that makes its cheaper form.
-_SHORTCUTS: dict[str, Callable[[Any], Any]] = {
+SHORTCUTS: dict[str, Callable[[Any], Any]] = {
     "torch.onnx._internal.exporter._registration.ONNXRegistry.from_torchlib": _once_in_process,
     "onnx_ir.schemas.OpSignature.from_op_schema": _once_by_operator,
     "torch.fx.proxy.CapturedTraceback": _once_by_stack,
@@ -143,7 +147,9 @@ def without_overheads() -> Iterator[None]:
         if gc.isenabled():
             gc.disable()
             undo.callback(gc.enable)
-        for name, shorten in _SHORTCUTS.items():
+        shortcuts = {} if untested(*CORE) else SHORTCUTS
+        for name, shorten in shortcuts.items():
+            # A version within the range may lack a name.
             with contextlib.suppress(ImportError, AttributeError):
                 undo.enter_context(
                     mock.patch(name, shorten(pkgutil.resolve_name(name)))

@@ -14,44 +14,43 @@ from unittest import mock
 import torch
 from torch.fx.experimental.symbolic_shapes import has_free_unbacked_symbols
 
-from ..tracing.autocast import annotating_autocast
-from ..tracing.complex_parts import ComplexParts
-from ..tracing.custom_gradients import CustomGradients
-from ..libraries.dense_experts import routed_experts
-from ..libraries.experts import static_experts
 from ...errors import summary
-from ..tracing.assumptions import Assumptions
-from ..tracing.example_values import ExampleValues, Origin
 from ..failures import (
     FixedBatchError,
     NoLayerDropError,
     explaining_trace,
     steered_by_draw,
 )
-from ..tracing.layer_drop import Dropping, LayerDrop
-from ..libraries.library_functions import library_stand_ins
 from ..fx.looped_attention import join_looped_attention
-from ..tracing.masks import is_static
-from .modes import enter_evaluation
-from .overheads import without_overheads
-from ..tracing.replay import Recording
-from ..tracing.value_reads import ValueReads
+from ..fx.selections import mask_selections
+from ..lessons import Lessons
+from ..libraries.dense_experts import routed_experts
+from ..libraries.experts import static_experts
+from ..libraries.library_functions import library_stand_ins
+from ..libraries.recurrences import fused_recurrences
+from ..libraries.rope_scaling import rope_scaled_by_sample
+from ..snapshot import untouched
+from ..torch_internals import buffer_hooks, require_internals
+from ..tracing.assumptions import Assumptions
+from ..tracing.autocast import annotating_autocast
+from ..tracing.complex_parts import ComplexParts
+from ..tracing.custom_gradients import CustomGradients
+from ..tracing.example_values import ExampleValues, Origin
 from ..tracing.formulas import Formulas
 from ..tracing.gradients import GradientStops, plain_checkpoints
 from ..tracing.guard import CallGuard, Watch, find_hooks, watching
 from ..tracing.inner_gradients import InnerGradients
-from ..lessons import Lessons
+from ..tracing.layer_drop import Dropping, LayerDrop
+from ..tracing.masks import is_static
+from ..tracing.moves import plain_moves
 from ..tracing.queues import tracing_int
-from ..libraries.recurrences import fused_recurrences
-from ..libraries.rope_scaling import rope_scaled_by_sample
-from ..fx.selections import mask_selections
-from ..snapshot import untouched
+from ..tracing.replay import Recording
 from ..tracing.spellings import Spellings
+from ..tracing.value_reads import ValueReads
 from ..tracing.writes import StateTracker, named_state
-
-# By one of these, PyTorch records the buffers that the root alone is assigned.
-# Version 2.11 leaves that hook behind when a trace ends early.
-_BUFFER_HOOKS = torch.nn.modules.module._global_buffer_registration_hooks
+from ..versions import CORE, checking_versions
+from .modes import enter_evaluation
+from .overheads import without_overheads
 
 Tensors = dict[str, torch.Tensor]
 # This takes one step, and may be told what to make of LayerDrop.
@@ -75,6 +74,8 @@ class _Step:
     outputs: Tensors
     writes: Tensors
     checks: list[torch.Tensor]
+    # These are the results of the batch norms that update their statistics.
+    norms: list[torch.Tensor]
     # This tells whether eval mode makes the very same calls.
     repeats_in_eval_mode: Callable[[], bool]
     formula: object = None
@@ -82,10 +83,12 @@ class _Step:
 
 @dataclasses.dataclass
 class Trace:
-    # Its results are the outputs, the written tensors and the assumptions.
+    # Its results are the outputs, the written tensors, the assumptions and, if
+    # the lessons keep them, the results of the batch norms.
     program: Any = None
     outputs: list[str] = dataclasses.field(default_factory=list)
     written: list[str] = dataclasses.field(default_factory=list)
+    norm_calls: int = 0
     formula: object = None
     omissions: list[str] = dataclasses.field(default_factory=list)
     is_also_evaluation: bool = False
@@ -124,7 +127,13 @@ class Tracer:
             trace.is_also_evaluation = (
                 not step.writes and step.repeats_in_eval_mode()
             )
-            return [*step.outputs.values(), *step.writes.values(), *step.checks]
+            trace.norm_calls = len(step.norms)
+            return [
+                *step.outputs.values(),
+                *step.writes.values(),
+                *step.checks,
+                *(step.norms if self.lessons.keeps_norms else ()),
+            ]
 
         def judge(call: _Call, watch: Watch) -> None:
             trace.omissions += watch.judge(lambda: call().formula)
@@ -248,10 +257,12 @@ class Tracer:
                 raise _EnoughSeenError
             return tuple(results)
 
-        # A failed trace prints its graph, which would bury the error.
         with (
             untouched(root),
-            mock.patch.dict(_BUFFER_HOOKS),
+            # By a hook, PyTorch records the buffers that the root alone is
+            # assigned. Version 2.11 leaves it behind when a trace ends early.
+            mock.patch.dict(buffer_hooks),
+            # A failed trace prints its graph, which would bury the error.
             contextlib.redirect_stderr(io.StringIO()) as said,
         ):
             # A wrapper module would prefix every parameter's name.
@@ -293,17 +304,19 @@ class Tracer:
             return self.select(root._call_impl(*args, **kwargs))
 
         def evaluate() -> Tensors:
-            with mock.patch.dict(_BUFFER_HOOKS, clear=True):
+            with mock.patch.dict(buffer_hooks, clear=True):
                 enter_evaluation(root, (), lessons)
                 return run()
 
         state = StateTracker(root, real, self._meet, lessons, omissions)
         stops = GradientStops()
-        # The last of the modes sees a call first.
+        # The last of the modes sees a call first. docs/internals/exporter.md
+        # gives the reason for each place.
         with (
-            mock.patch.dict(_BUFFER_HOOKS, clear=True),
+            mock.patch.dict(buffer_hooks, clear=True),
             tracing_int(lessons),
             plain_checkpoints(),
+            plain_moves(root),
             annotating_autocast(root),
             CustomGradients(stops, lessons, omissions).tracing(),
             InnerGradients(lessons).tracing(),
@@ -323,6 +336,7 @@ class Tracer:
             {name: state.present(x) for name, x in outputs.items()},
             state.finish(),
             assumptions.checks,
+            state.norms,
             functools.partial(recording.is_repeated_by, evaluate),
         )
 
@@ -368,7 +382,10 @@ class _ZeroLayerDrop:
 @contextlib.contextmanager
 def traceable(root: torch.nn.Module) -> Iterator[None]:
     """Gives the layers of libraries forms with static shapes, for the block."""
+    require_internals()
+    libraries = *CORE, *sys.modules.keys() & {"transformers"}
     with (
+        checking_versions(*libraries),
         without_overheads(),
         torch.inference_mode(False),
         torch.enable_grad(),

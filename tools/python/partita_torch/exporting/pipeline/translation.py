@@ -11,20 +11,21 @@ import onnx_ir as ir
 import torch
 
 from ...errors import InputError
-from ..tracing.autocast import mark_autocast
-from ..onnx.channels_last import keep_channels_last
-from ..tracing.corner_cases import squeeze_if_one
+from ..failures import explaining_translation
 from ..fx.decompositions import further_decompositions
+from ..nodes import constant
+from ..onnx.channels_last import keep_channels_last
 from ..onnx.dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from ..onnx.evaluation import add_eval_mode
-from ..failures import explaining_translation
-from .modes import enter_evaluation
 from ..onnx.names import name_interface
-from ..nodes import constant
 from ..onnx.onnx_functions import add_functions
+from ..onnx.stored_state import add_unused, tie_writes, write_metadata
+from ..onnx.unused_norms import count_used_norms, mark_unused_norms
 from ..operators import DOMAIN
 from ..snapshot import untouched
-from ..onnx.stored_state import add_unused, tie_writes, write_metadata
+from ..tracing.autocast import mark_autocast
+from ..tracing.corner_cases import squeeze_if_one
+from .modes import enter_evaluation
 from .tracer import Trace, Tracer
 
 # Fixed, so that attention is translated the way set_dropout expects.
@@ -86,14 +87,20 @@ def insist_on_batch(model: ir.Model, size: int) -> None:
 
 
 def _translate_training(tracer: Tracer) -> tuple[Trace, ir.Model]:
-    trace = tracer.trace_training()
+    trace, lessons = tracer.trace_training(), tracer.lessons
     try:
-        return trace, _to_onnx(tracer.root, trace)
+        model = _to_onnx(tracer.root, trace)
     except InputError as error:
         if "CustomGradient" not in str(trace.program.graph):
             raise
-        tracer.lessons.backward_failure = str(error).partition(";")[0]
+        lessons.backward_failure = str(error).partition(";")[0]
         return _translate_training(tracer)
+    if lessons.keeps_norms:
+        mark_unused_norms(model.graph)
+    elif count_used_norms(model.graph) < trace.norm_calls:
+        lessons.keeps_norms = True
+        return _translate_training(tracer)
+    return trace, model
 
 
 def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
@@ -110,7 +117,7 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
         )
     assert program is not None and program.exported_program is not None
     model: ir.Model = program.model
-    # The checks of assumptions were results only to stay in the trace.
+    # Assumptions and batch norms were results only to stay in the trace.
     del model.graph.outputs[len(trace.outputs) + len(trace.written) :]
     draw_other_masks(model.graph, program.exported_program.graph)
     mark_autocast(model.graph, program.exported_program.graph)

@@ -11,6 +11,8 @@ from typing import Any
 
 import torch
 
+from ..torch_internals import DisableTorchFunction
+
 _Parts = tuple[torch.Tensor, torch.Tensor]
 _PRODUCTS = ("mul", "__mul__", "__rmul__")
 _SPLITS = ("chunk", "split", "split_with_sizes", "unbind")
@@ -58,7 +60,7 @@ class ComplexParts(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             real, imaginary = (function(x, *args[1:], **kwargs) for x in whole)
             for piece, a, b in zip(result, real, imaginary, strict=True):
                 self._known[piece] = piece._version, (a, b)
-        with torch._C.DisableTorchFunction():
+        with DisableTorchFunction():
             is_complex = torch.is_tensor(result) and result.is_complex()
         if is_complex and not result.is_inference():
             if parts := self._compute(function, args, kwargs, result.dtype):

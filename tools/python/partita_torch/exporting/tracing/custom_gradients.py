@@ -15,10 +15,11 @@ import torch
 from torch.autograd import Function
 
 from ...errors import summary
-from .gradients import GradientStops
 from ..lessons import Lessons
 from ..operators import custom_gradient, incoming_gradient
 from ..source_lines import at_definition
+from ..torch_internals import is_fwd_grad_enabled
+from .gradients import GradientStops
 
 
 class _Context(torch.autograd.function.FunctionCtx):  # type: ignore[misc]
@@ -120,7 +121,7 @@ class CustomGradients:
         self, kind: Any, forward: Callable[..., Any]
     ) -> Callable[..., Any]:
         def traced(*args: Any, **kwargs: Any) -> Any:
-            is_applied = not torch._C._is_fwd_grad_enabled()
+            is_applied = not is_fwd_grad_enabled()
             if self._is_inside or not is_applied or self._stops.is_stopped():
                 return forward(*args, **kwargs)
             with mock.patch.object(self, "_is_inside", True):

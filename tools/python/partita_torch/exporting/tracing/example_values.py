@@ -16,9 +16,14 @@ import torch
 from torch.fx import Node
 from torch.fx.experimental import proxy_tensor
 from torch.multiprocessing.reductions import StorageWeakRef
-from torch.utils._python_dispatch import _disable_current_modes
 
 from ..operators import definition_of
+from ..torch_internals import (
+    DisableTorchFunction,
+    HigherOrderOperator,
+    disable_current_modes,
+    get_attr,
+)
 
 # These read only the shape and the type of the operand at the given place.
 _READS_SHAPE = {
@@ -81,8 +86,8 @@ class Origin(enum.Flag):
 def untraced() -> Iterator[None]:
     """Lets the block compute with real tensors in the middle of a trace."""
     with (
-        torch._C.DisableTorchFunction(),
-        _disable_current_modes(),
+        DisableTorchFunction(),
+        disable_current_modes(),
         torch.no_grad(),
     ):
         yield
@@ -155,7 +160,7 @@ class ExampleValues:
             if key in place.meta:
                 copy.meta[key] = place.meta[key]
         with (
-            torch._C.DisableTorchFunction(),
+            DisableTorchFunction(),
             proxy_tensor.disable_proxy_modes_tracing(),
         ):
             tensor = clone(node.meta["val"].detach())
@@ -212,7 +217,7 @@ class ExampleValues:
             if node in self._followed:
                 break
             fresh.append(node)
-        with torch._C.DisableTorchFunction():
+        with DisableTorchFunction():
             for node in reversed(fresh):
                 self._followed.add(node)
                 self._creators.setdefault(_storage(node), node)
@@ -257,7 +262,7 @@ class ExampleValues:
             )
             return Origin.UNKNOWN if is_written else origin
         if node.op == "placeholder" or isinstance(
-            node.target, torch._ops.HigherOrderOperator
+            node.target, HigherOrderOperator
         ):
             return Origin.UNKNOWN
         if name_of(node).startswith("_symbolic") and not definition_of(node):
@@ -310,9 +315,7 @@ class ExampleValues:
 
     def _run(self, node: Node, values: Mapping[Node, Any]) -> Any:
         if node.op == "get_attr":
-            return torch.fx.graph_module._get_attr(
-                self._tracer.root, node.target
-            ).clone()
+            return get_attr(self._tracer.root, node.target).clone()
         if node.op == "placeholder":
             origin, read = self._sources[node]
             # Batch norm writes its buffers, and a model may write its inputs.

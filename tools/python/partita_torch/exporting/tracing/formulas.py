@@ -8,7 +8,12 @@ from typing import Any
 import torch
 from torch.fx import Node
 from torch.fx.experimental.proxy_tensor import get_proxy_mode, get_proxy_slot
-from torch.utils._python_dispatch import _disable_current_modes
+
+from ..torch_internals import (
+    DisableTorchFunction,
+    disable_current_modes,
+    get_attr,
+)
 
 aten = torch.ops.aten
 _DROPOUTS = aten.dropout, aten.dropout_, aten.feature_dropout
@@ -86,10 +91,10 @@ class Formulas:
     def _target_of(self, node: Node) -> object:
         if node.op != "get_attr":
             return node.target
-        value = torch.fx.graph_module._get_attr(self._tracer.root, node.target)
+        value = get_attr(self._tracer.root, node.target)
         if type(value) not in (torch.Tensor, torch.nn.Parameter):
             return getattr(value, "code", None)
-        with _disable_current_modes(), torch._C.DisableTorchFunction():
+        with disable_current_modes(), DisableTorchFunction():
             flat = value.detach().cpu().flatten()
             elements = torch.empty(flat.shape, dtype=flat.dtype).copy_(flat)
             return value.shape, elements.view(torch.uint8).numpy().tobytes()

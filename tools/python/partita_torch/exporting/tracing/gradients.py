@@ -15,7 +15,14 @@ from unittest import mock
 import torch
 import torch.utils.checkpoint
 from torch.multiprocessing.reductions import StorageWeakRef
-from torch.utils._pytree import tree_leaves, tree_map_only
+
+from ..torch_internals import (
+    DisableTorchFunction,
+    is_fwd_grad_enabled,
+    set_grad_enabled,
+    tree_leaves,
+    tree_map_only,
+)
 
 _ASSIGNMENTS = {"__setitem__", "__iadd__", "__isub__", "__imul__"}
 _ASSIGNMENTS |= {"__itruediv__", "__ifloordiv__", "__imod__", "__ipow__"}
@@ -41,9 +48,9 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         # Dynamo reads this method, too, when it traces torch.cond.
         if torch.compiler.is_dynamo_compiling():
             return function(*args, **kwargs)
-        if function is torch._C._set_grad_enabled:
+        if function is set_grad_enabled:
             # The tracer would cut the graph here, even inside of autocast.
-            with torch._C.DisableTorchFunction():
+            with DisableTorchFunction():
                 function(*args, **kwargs)
             self.is_stopped()
             return None
@@ -54,7 +61,7 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             with _keeping_gradient(args[0]):
                 args[0].copy_(args[1])
             return None
-        with torch._C.DisableTorchFunction():
+        with DisableTorchFunction():
             stopped = self.is_stopped()
             given = [
                 each
@@ -92,14 +99,14 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             return True
         # The forward of an autograd.Function runs with both kinds of gradient
         # off. It is differentiated if its caller is.
-        if torch._C._is_fwd_grad_enabled():
+        if is_fwd_grad_enabled():
             self._records = torch.is_grad_enabled()
         return not self._records
 
     def _note_alias(
         self, value: torch.Tensor, sources: list[torch.Tensor]
     ) -> None:
-        with torch._C.DisableTorchFunction():
+        with DisableTorchFunction():
             for source in sources:
                 if not value.requires_grad and source.grad_fn is not None:
                     if _storage(source) == _storage(value):

@@ -18,6 +18,7 @@ from torch.multiprocessing.reductions import StorageWeakRef
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
 from ..lessons import Lessons
+from ..torch_internals import DisableTorchFunction, native_batch_norm_backward
 
 aten = torch.ops.aten
 
@@ -72,7 +73,7 @@ def _batch_norm_backward(
     *tensors, _, _, trains, eps, wanted = others
     axes = [0, *range(2, x.dim())]
     saved = x.mean(axes), (x.var(axes, correction=0) + eps).rsqrt()
-    return torch._decomp.decompositions.native_batch_norm_backward(
+    return native_batch_norm_backward(
         gradient, x, *tensors, *saved, trains, eps, wanted
     )
 
@@ -99,7 +100,7 @@ def _identity(tensor: torch.Tensor) -> Hashable:
 @contextlib.contextmanager
 def _knowing_saved_outputs(tracer: Any) -> Iterator[None]:
     """Autograd hands a saved output back as a new tensor on the same memory."""
-    with torch._C.DisableTorchFunction():
+    with DisableTorchFunction():
         nodes = {
             _identity(node.meta["val"]): node
             for node in reversed(tracer.graph.nodes)
@@ -108,7 +109,7 @@ def _knowing_saved_outputs(tracer: Any) -> Iterator[None]:
     create = tracer.create_arg
 
     def find(value: Any) -> Any:
-        with torch._C.DisableTorchFunction():
+        with DisableTorchFunction():
             node = torch.is_tensor(value) and nodes.get(_identity(value))
         return node or create(value)
 

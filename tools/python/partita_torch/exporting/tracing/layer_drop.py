@@ -15,12 +15,12 @@ from typing import Any
 from unittest import mock
 
 import torch
-from torch.utils._pytree import tree_leaves
 
-from .example_values import ExampleValues, name_of
 from ..failures import NoLayerDropError
 from ..lessons import Lessons
 from ..source_lines import at_caller
+from ..torch_internals import tree_leaves
+from .example_values import ExampleValues, name_of
 
 
 class Dropping(enum.Enum):

@@ -11,9 +11,22 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
+from torch.fx.experimental.symbolic_shapes import has_free_unbacked_symbols
 
+from ..torch_internals import check
 from .assumptions import Assumptions, literal
 from .example_values import Origin, hint
+
+_aten = torch.ops.aten
+# The place of `reduction` among the arguments of each point-wise loss.
+POINTWISE_LOSSES = {
+    _aten.mse_loss.default: 2,
+    _aten.l1_loss.default: 2,
+    _aten.smooth_l1_loss.default: 2,
+    _aten.huber_loss.default: 2,
+    _aten.binary_cross_entropy.default: 3,
+    _aten.binary_cross_entropy_with_logits.default: 4,
+}
 
 
 class Selection(NamedTuple):
@@ -33,6 +46,15 @@ def is_mask(value: object) -> bool:
 
 def is_static(value: object) -> bool:
     return None not in map(hint, getattr(value, "shape", ()))
+
+
+def assume_equal_selections(function: object, args: tuple[Any, ...]) -> None:
+    """Lets a loss compare the sizes of two selections while it is traced."""
+    names = (loss._opname for loss in POINTWISE_LOSSES)
+    if getattr(function, "__name__", "") in names and len(args) > 1:
+        for sizes in zip(args[0].shape, args[1].shape, strict=False):
+            if all(map(has_free_unbacked_symbols, sizes)):
+                check(sizes[0] == sizes[1])
 
 
 def sole_mask(index: Any, rank: int) -> tuple[torch.Tensor, int] | None:

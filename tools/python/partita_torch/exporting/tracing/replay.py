@@ -14,6 +14,12 @@ from unittest import mock
 import torch
 from torch.nn import functional as F
 
+from ..torch_internals import (
+    DisableTorchFunction,
+    set_grad_enabled,
+    wrapped_call_impl,
+)
+
 _BY_VALUE = (
     int,
     float,
@@ -71,7 +77,7 @@ class Recording(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
     def is_repeated_by(self, step: Callable[[], Any]) -> bool:
         self._replayed = 0
         # The tracer counts the calls of modules, and must not see these.
-        plain_call = torch.nn.Module._wrapped_call_impl
+        plain_call = wrapped_call_impl
         try:
             with (
                 mock.patch.object(torch.nn.Module, "__call__", plain_call),
@@ -113,8 +119,8 @@ class Recording(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             raise _OtherCallError
         self._replayed += 1
         # The block of no_grad asks for the mode that it has to restore.
-        if function is torch._C._set_grad_enabled:
-            with torch._C.DisableTorchFunction():
+        if function is set_grad_enabled:
+            with DisableTorchFunction():
                 function(*args, **kwargs)
         return self._calls[self._replayed - 1][1]
 

@@ -6,11 +6,17 @@ from collections.abc import Callable
 from typing import Any
 
 import torch
-from torch.utils._pytree import tree_leaves, tree_map_only
 
+from ..torch_internals import (
+    is_all_true,
+    legacy_reduction,
+    tensor_is_all_true,
+    tree_leaves,
+    tree_map_only,
+)
 from .corner_cases import CORNER_CASES
 from .draws import respelled
-from ..fx.selections import assume_equal_selections
+from .masks import assume_equal_selections
 from .spatial import SPATIAL_SPELLINGS
 from .spectra import SPECTRAL_SPELLINGS
 
@@ -32,7 +38,7 @@ def _cross_entropy(
     losses = -(logits.log_softmax(axis) * target).sum(axis)
     reduction = options["reduction"]
     if (legacy := (options["size_average"], options["reduce"])) != (None, None):
-        reduction = torch.nn._reduction.legacy_get_string(*legacy)
+        reduction = legacy_reduction(*legacy)
     return losses if reduction == "none" else getattr(losses, reduction)()
 
 
@@ -127,7 +133,7 @@ class Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         if torch.compiler.is_dynamo_compiling():
             return function(*args, **kwargs)
         # torch.distributions checks its arguments with this.
-        if function in (torch._is_all_true, torch.Tensor._is_all_true):
+        if function in (is_all_true, tensor_is_all_true):
             return args[0].all()
         if function in _SPELLINGS:
             return _SPELLINGS[function](function, *args, **kwargs)

@@ -16,19 +16,24 @@ from typing import Any
 from unittest import mock
 
 import torch
-from torch._subclasses import FakeTensor
 from torch.fx.experimental.symbolic_shapes import GuardOnDataDependentSymNode
-from torch.utils._pytree import tree_leaves, tree_map_only
 
+from ..failures import FixedBatchError
+from ..lessons import Lessons
+from ..source_lines import at_caller, calling_frame, is_of_model
+from ..torch_internals import (
+    FakeTensor,
+    detect_fake_mode,
+    fake_tolist,
+    tree_leaves,
+    tree_map_only,
+)
 from .assumptions import Assumptions, literal
 from .ctc import ctc_loss
 from .example_values import Origin, untraced
-from ..failures import FixedBatchError
 from .layer_drop import LayerDrop
-from ..lessons import Lessons
 from .masks import Masks, Selection, is_mask, is_static, sole_mask
 from .sample_loops import SampleLoops
-from ..source_lines import at_caller, calling_frame, is_of_model
 
 # Python needs the results of these at once.
 _CONVERSIONS = {"__int__", "__index__", "__float__", "numpy", "__array__"}
@@ -49,7 +54,6 @@ _OF_SIZES = {
     ),
 }
 _UNCHANGING = {"to", "contiguous", "long", "float", "type_as"}
-_FAKE_TOLIST = FakeTensor.tolist
 
 
 def tolist(tensor: torch.Tensor) -> Any:
@@ -57,7 +61,7 @@ def tolist(tensor: torch.Tensor) -> Any:
     if torch.overrides.has_torch_function((tensor,)):
         return torch.overrides.handle_torch_function(tolist, (tensor,), tensor)
     return (
-        _FAKE_TOLIST(tensor)
+        fake_tolist(tensor)
         if isinstance(tensor, FakeTensor)
         else tensor.tolist()
     )
@@ -80,7 +84,7 @@ class ValueReads(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         self._selections: dict[
             int, tuple[torch.Tensor, Selection, list[int]]
         ] = {}
-        self._symbols = torch._guards.detect_fake_mode().shape_env.var_to_range
+        self._symbols = detect_fake_mode().shape_env.var_to_range
 
     @contextlib.contextmanager
     def tracing(self) -> Iterator[None]:

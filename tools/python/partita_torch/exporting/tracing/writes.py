@@ -14,8 +14,9 @@ import torch
 from torch.nn import functional as F
 
 from ..lessons import Lessons
-from .queues import note_int_call, with_index_for_slice
 from ..source_lines import at_caller
+from ..torch_internals import FakeTensor
+from .queues import note_int_call, with_index_for_slice
 
 _LEAF_GETTERS = torch.Tensor.grad_fn.__get__, torch.Tensor.is_leaf.__get__
 _FLAG_SETTERS = torch.Tensor.requires_grad_, torch.Tensor.requires_grad.__set__
@@ -63,6 +64,9 @@ class StateTracker(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         self._written: set[str] = set()
         self._counted: set[str] = set()
         self._used: set[str] = set()
+        # These are the results of the batch norms whose running statistics the
+        # compiler updates.
+        self.norms: list[torch.Tensor] = []
 
     def __torch_function__(
         self,
@@ -189,7 +193,11 @@ class StateTracker(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         names = [self._names[id(x)] for x in args[1:3] if id(x) in self._names]
         normalize = functools.partial(F.batch_norm, **named)
         if self._lessons.written.isdisjoint(names):
-            return self._unnoticed(names, normalize, *given)
+            y = self._unnoticed(names, normalize, *given)
+            if names:
+                # The step may overwrite y in place.
+                self.norms.append(y.clone() if self._lessons.keeps_norms else y)
+            return y
         x, mean, variance = given
         axes = [0, *range(2, x.dim())]
         mean.lerp_(x.detach().mean(axes), named["momentum"])
@@ -206,7 +214,7 @@ def _track_instances(x: torch.Tensor, arguments: dict[str, Any]) -> None:
 
 
 def _is_traced(tensor: torch.Tensor) -> bool:
-    return isinstance(tensor, torch._subclasses.FakeTensor)
+    return isinstance(tensor, FakeTensor)
 
 
 def _version(tensor: torch.Tensor) -> int:
