@@ -291,7 +291,7 @@ def chosen_for(module, gpus=(89,), **options):
     ):
         x = torch.ones(2, 4, dtype=module.a.weight.dtype)
         torch.export.export(module, (x,), strict=False)
-        chosen, lines = placement.choose(options, None, False)
+        chosen, lines = placement.choose(options, False)
     return chosen, "\n".join(lines)
 
 

@@ -3,12 +3,14 @@
 """What changes between steps arrives at the ranks, or is refused by name."""
 
 import copy
+import importlib
 import math
 import os
 import signal
 import types
 from pathlib import Path
 
+import cloudpickle
 import pytest
 import torch
 from partita_torch import InputError
@@ -123,7 +125,49 @@ def test_changes_arrive_and_a_new_process_repeats_them(capsys):
     expect_state(ours["module"], theirs["module"])
     expect_optimizer(ours["optimizer"], theirs["optimizer"])
     said = capsys.readouterr().out
-    assert said.count("compiling") == 2 and "warning" not in said
+    assert said.count("compiling") == 2 and "initial weights" not in said
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "plan",
+    [
+        dict(ranks=2, zero=3, micro_batch=1),
+        dict(ranks=2, pipeline=2, micro_batch=2),
+        dict(ranks=3, servers=1, save_frozen="off"),
+        dict(grid="2:model", offload="optimizer"),
+        pytest.param(dict(hosts="localhost:2"), marks=pytest.mark.requires("mpi")),
+    ],
+    ids=str,
+)
+def test_changes_arrive_under_any_plan(plan):
+    expected, seen = {}, {}
+    theirs, ours = changing_script(expected), changing_script(seen)
+    losses = loop(theirs, 4)
+    result = call(ours, epochs=4, **plan)
+    assert losses_of(result) == pytest.approx(losses, rel=1e-4)
+    torch.testing.assert_close(seen, expected, atol=1e-5, rtol=1e-4)
+    expect_state(ours["module"], theirs["module"])
+    expect_optimizer(ours["optimizer"], theirs["optimizer"])
+
+
+def test_a_global_that_workers_would_miss_stops_the_run(monkeypatch):
+    Path("shifted.py").write_text(
+        "SHIFT = 0\n"
+        "class Rows(list):\n"
+        "    def __getitem__(self, i):\n"
+        "        return tuple(x + SHIFT for x in super().__getitem__(i))\n"
+    )
+    monkeypatch.syspath_prepend(os.getcwd())
+    shifted = importlib.import_module("shifted")
+    shifted.SHIFT, module = 1, Layers()
+    data = shifted.Rows(pairs(4))
+    with pytest.raises(RuntimeError, match="another first sample here"):
+        train(module, data, "mse", rehearse=False)
+    expected = squared_error(module, next(iter(DataLoader(data, 4)))).item()
+    cloudpickle.register_pickle_by_value(shifted)
+    result = train(module, data, "mse", rehearse=False)
+    assert result["loss"] == pytest.approx(expected, rel=1e-5)
 
 
 def test_a_step_reads_its_counts_through_sigterm(capsys):

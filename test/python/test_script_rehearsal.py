@@ -158,7 +158,7 @@ FAULTS = {
 def test_a_seeded_fault_stops_the_run(fault, monkeypatch):
     seed, message = FAULTS[fault]
     seed(monkeypatch)
-    monkeypatch.setattr("partita_torch.training.call.check_groups", lambda *_: 0)
+    monkeypatch.setattr("partita_torch.training.preparation.check_groups", lambda *_: 0)
     module, loader, options = tied_script()
     start = copy.deepcopy(module)
     with pytest.raises(InputError, match=f"(?s)in the rehearsal.*{message}"):

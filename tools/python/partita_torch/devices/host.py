@@ -7,7 +7,6 @@ import warnings
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-import onnx_ir as ir
 import torch
 
 from . import choice, mixed_precision, settings
@@ -27,11 +26,11 @@ class Placement:
         self._settings = contextlib.ExitStack()
 
     def choose(
-        self, options: Mapping[str, Any], model: ir.Model, has_callbacks: bool
+        self, options: Mapping[str, Any], has_callbacks: bool
     ) -> tuple[dict[str, Any], list[str]]:
         """Returns further options for the run, and the lines to print.
 
-        `model` must have been traced in this block, which notes its autocast.
+        The step must have been traced in this block, which notes its autocast.
         """
         chosen, lines = choice.choose(self._habits, options)
         size = self._transfer.bytes_moved

@@ -3,7 +3,6 @@
 """Finds all tensors that a script's objects refer to."""
 
 import contextlib
-import dis
 import gc
 import logging
 import sys
@@ -14,6 +13,7 @@ from typing import Any
 
 import torch
 
+from ..exporting.snapshot import globals_in, is_users_source
 from ..exporting.source_lines import is_users
 
 # These lead to all objects of the process.
@@ -47,22 +47,16 @@ def _referents(thing: Any) -> Iterable[Any]:
         return _variables_of(thing)
     if issubclass(kind, types.ModuleType):
         code = (types.ModuleType, types.FunctionType, type)
-        members = vars(thing).items() if _is_users_source(thing) else ()
+        members = vars(thing).items() if is_users_source(thing) else ()
         return [
             each
             for name, each in members
             if not name.startswith("_") and not issubclass(type(each), code)
         ]
     if issubclass(kind, type):
-        is_own = _is_users_source(sys.modules.get(thing.__module__))
+        is_own = is_users_source(sys.modules.get(thing.__module__))
         return [*vars(thing).values(), *thing.__bases__] if is_own else ()
     return gc.get_referents(thing)
-
-
-def _is_users_source(source: object) -> bool:
-    members = getattr(source, "__dict__", {})
-    file = members.get("__file__")
-    return is_users(file) if file else members.get("__name__") == "__main__"
 
 
 def _variables_of(function: types.FunctionType) -> Iterator[Any]:
@@ -71,12 +65,4 @@ def _variables_of(function: types.FunctionType) -> Iterator[Any]:
         with contextlib.suppress(ValueError):
             yield cell.cell_contents
     if is_users(function.__code__.co_filename):
-        yield from map(function.__globals__.get, _globals_in(function.__code__))
-
-
-def _globals_in(code: types.CodeType) -> Iterator[str]:
-    for each in dis.get_instructions(code):
-        if each.opname == "LOAD_GLOBAL":
-            yield each.argval
-        elif isinstance(each.argval, types.CodeType):
-            yield from _globals_in(each.argval)
+        yield from map(function.__globals__.get, globals_in(function.__code__))

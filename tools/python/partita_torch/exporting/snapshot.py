@@ -117,21 +117,21 @@ def _generator_holder(thing: Any) -> _Holder | None:
 
 
 @functools.lru_cache(maxsize=4096)
-def _globals_in(code: types.CodeType) -> list[str]:
+def globals_in(code: types.CodeType) -> list[str]:
     names = [
         each.argval
         for each in dis.get_instructions(code)
         if each.opname.endswith("_GLOBAL")
     ]
     inner = (x for x in code.co_consts if isinstance(x, types.CodeType))
-    return sum(map(_globals_in, inner), names)
+    return sum(map(globals_in, inner), names)
 
 
 def _variables_holder(function: types.FunctionType) -> _Holder:
     """Holds the variables of enclosing scopes that a function names."""
     code, scope = function.__code__, function.__globals__
     cells = dict(zip(code.co_freevars, function.__closure__ or (), strict=True))
-    names = _globals_in(code) if is_users(code.co_filename) else []
+    names = globals_in(code) if is_users(code.co_filename) else []
 
     def read() -> Contents:
         found = {name: scope.get(name, _ABSENT) for name in names}
@@ -152,14 +152,14 @@ def _variables_holder(function: types.FunctionType) -> _Holder:
     return _Holder(read, write, "{1}")
 
 
-def _is_users_source(source: object) -> bool:
+def is_users_source(source: object) -> bool:
     members = getattr(source, "__dict__", {})
     file = members.get("__file__")
     return is_users(file) if file else members.get("__name__") == "__main__"
 
 
 def _is_users_class(kind: type) -> bool:
-    return _is_users_source(sys.modules.get(kind.__module__))
+    return is_users_source(sys.modules.get(kind.__module__))
 
 
 class Snapshot:
@@ -315,7 +315,7 @@ class Snapshot:
             isinstance(thing, types.SimpleNamespace | argparse.Namespace)
             or (self._enters_libraries and not isinstance(thing, _OPAQUE))
             or _is_users_class(type(thing))
-            or _is_users_source(thing)
+            or is_users_source(thing)
         ):
             # A library's object may be a logger or a connection, which must
             # not be set back. A pipeline's modules are found all the same.

@@ -69,7 +69,9 @@ def distances(
         yield Key("loss", str(i)), abs(x - y)
     for name, first in start.items():
         gradients = a.gradients.get(name), b.gradients.get(name)
-        yield Key("gradient", name), _distance(*gradients)
+        # For Muon and Adafactor, a program keeps only the direction of its step.
+        if f"direction:{name}" not in a.gradients:
+            yield Key("gradient", name), _distance(*gradients)
         ends = a.state.get(name, first), b.state.get(name, first)
         yield Key("change", name), _distance(*ends)
     for name, kind in a.moments.keys() | b.moments.keys():

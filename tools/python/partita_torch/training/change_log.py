@@ -173,6 +173,7 @@ class ChangeLog:
                 for kind, each in edits.items():
                     for place, edit in each.items():
                         snapshots[kind].apply(place, edit)
+                export.recipe.follow_layers()
                 present = tensors_of(export, snapshots["step"])
                 for name, value in tensors.items():
                     present[name].data = value

@@ -96,12 +96,14 @@ class Change:
     """Is what the callbacks after one step have done."""
 
     # These are by the keys of `take_snapshots`.
-    edits: dict[str, Edits]
+    edits: dict[str, Edits] = dataclasses.field(
+        default_factory=lambda: {"step": {}, "data": {}, "schedule": {}}
+    )
     # These have new values, and `requires_grad` in the second.
-    tensors: Tensors
-    flags: dict[str, bool]
-    is_of_data: bool
-    is_of_optimizer: bool
+    tensors: Tensors = dataclasses.field(default_factory=dict)
+    flags: dict[str, bool] = dataclasses.field(default_factory=dict)
+    is_of_data: bool = False
+    is_of_optimizer: bool = False
     # This is true if the program has to be compiled again.
     is_of_model: bool = False
 
@@ -110,6 +112,20 @@ class Change:
         """Other edits matter only if the step then has another graph."""
         parts = self.tensors, self.flags, self.is_of_data, self.is_of_optimizer
         return any(parts) or self.is_of_model
+
+    def extend(self, later: "Change") -> "Change":
+        for kind, edits in later.edits.items():
+            for place, (assigned, removed) in edits.items():
+                first = self.edits[kind].get(place, Edit({}, []))
+                gone = [x for x in first.removed if x not in assigned]
+                both = Edit(first.assigned | assigned, gone + removed)
+                self.edits[kind][place] = both
+        self.tensors |= later.tensors
+        self.flags |= later.flags
+        self.is_of_data |= later.is_of_data
+        self.is_of_optimizer |= later.is_of_optimizer
+        self.is_of_model |= later.is_of_model
+        return self
 
     def names(self) -> list[str]:
         paths = {x: paths_in(each) for x, each in self.edits.items()}
@@ -147,6 +163,7 @@ class Watch:
         self._data, self._optimizer = self._sum_data(), self._sum_optimizer()
 
     def change(self) -> Change:
+        self._export.recipe.follow_layers()
         edits = {x: each.edits() for x, each in self._snapshots.items()}
         edits["step"] = dict(self._without_modes(edits["step"]))
         now = self._tensors | named_state(self._export.recipe.root)
@@ -237,5 +254,5 @@ def _check_sent(edits: Edits) -> None:
             raise InputError(
                 f"a callback has changed {spell(names)}, which the workers read "
                 "from their own import of that file; keep it in an attribute of "
-                "the data set"
+                "the data set, or call cloudpickle.register_pickle_by_value(module)"
             )

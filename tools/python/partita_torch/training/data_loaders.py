@@ -123,9 +123,12 @@ class DataLoaders(Datasets):
             words = {k: x for k, x in words.items() if later.get(k) == x}
         return words
 
+    def length(self) -> int:
+        return self._loaders[0].length
+
     def facts(self) -> list[Any]:
         arrays = self._first.values()
-        return [str(self._loaders[0].length), *(x.tobytes() for x in arrays)]
+        return [str(self.length()), *(x.tobytes() for x in arrays)]
 
     def count_samples(self) -> int:
         """A stream has epochs only once this has been asked."""

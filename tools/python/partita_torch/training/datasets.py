@@ -102,10 +102,14 @@ class Datasets:
         self._patches = fields.count_patches(item)
         return item[0] if self._patches else item
 
+    def length(self) -> int:
+        """Returns what len() says of the training data, and 0 for a stream."""
+        return len(self.datasets["data"])
+
     def facts(self) -> list[Any]:
         """Returns what tells these data from those of another call."""
         arrays = fields.arrays_of(self.sample).values()
-        return [str(len(self.datasets["data"])), *(x.tobytes() for x in arrays)]
+        return [str(self.length()), *(x.tobytes() for x in arrays)]
 
     def count_samples(self) -> int:
         """Returns the samples of an epoch."""

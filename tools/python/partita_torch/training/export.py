@@ -16,6 +16,8 @@ from ..exporting.onnx.stored_state import writes_of
 from ..exporting.pipeline.translation import Translation
 from ..exporting.tracing.writes import named_state
 from ..staging import scratch_in
+from ..workers.seeding import keeping_globals
+from ..workers.startup import first_moments
 from . import step_export
 from .callbacks import Scorer
 from .datasets import Datasets, write_pickle
@@ -82,8 +84,15 @@ class Export:
         yield from step_export.describe_step(self.recipe, self.model)
 
     def write_data(self) -> None:
+        moments = {}
+        if self.script.is_strict and not self.options.get("own_data"):
+            for key, each in self._flat.items():
+                # The run reports a bad sample, and data that do not repeat.
+                with contextlib.suppress(Exception), keeping_globals():
+                    if (found := first_moments(each)) == first_moments(each):
+                        moments[f"moments of {key}"] = found
         with (self.scratch / DATASETS).open("wb") as file:
-            write_pickle(self._flat, file)
+            write_pickle(self._flat | moments, file)
 
     def scorer(self) -> Scorer | None:
         if not (compute := self.script.callbacks.compute_metrics):

@@ -16,7 +16,7 @@ class Extent:
         self, data: Datasets, options: dict[str, Any], accumulation: int
     ) -> None:
         """A step joins `accumulation` batches of a DataLoader by default."""
-        self._data, self._options = data, options
+        self._data, self._options, self._length = data, options, data.length()
         self.batch: int = options.setdefault(
             "batch", data.batch * accumulation or 1
         )
@@ -49,17 +49,18 @@ class Extent:
         ) or options.get("lr_schedule") == "plateau"
         evaluates = options.get("eval_every", is_implied and "epoch") == "epoch"
         if is_needed or evaluates or self._epochs is not None:
-            self.per_epoch = max(1, self._data.count_samples() // self.batch)
+            self.per_epoch = self.per_epoch or self._steps_in(self._data)
         return self.per_epoch
 
     def fits(self, data: Datasets) -> bool:
         """True if other data give the same steps and epochs."""
-        if data.batch != self._data.batch:
+        if (data.batch, data.length()) != (self._data.batch, self._length):
             return False
-        is_counted = self.per_epoch or not data.batch
-        return not is_counted or (
-            data.count_samples() == self._data.count_samples()
-        )
+        # A stream has no length, and is counted only where epochs matter.
+        return not self.per_epoch or self.per_epoch == self._steps_in(data)
+
+    def _steps_in(self, data: Datasets) -> int:
+        return max(1, data.count_samples() // self.batch)
 
     def describe(self) -> Iterator[str]:
         if not self._data.batch or self.batch == self._data.batch:

@@ -17,6 +17,7 @@ from .call import Call
 from .callbacks import Callback, Callbacks
 from .optimization import Optimization, as_list
 from .padding import Wishes
+from .resumption import has_run_as_wrapped
 from .schedulers import Scheduler
 from .script import Script
 
@@ -112,7 +113,8 @@ def train(
         keywords["loss"] = loss
     resolved = driver.resolve(keywords, eval_data is not None)
     options = dict(resolved.values)
-    evaluates = eval_data is not None or "validation_split" in options
+    is_split = float(options.get("validation_split", 0)) > 0
+    evaluates = eval_data is not None or is_split
     callbacks = Callbacks(
         compute_metrics, on_epoch_end, on_step_end, callback_every
     )
@@ -123,6 +125,8 @@ def train(
     # The door: nothing behind it knows a wrapper or a GPU.
     wrappers.refuse_several_processes()
     inner = wrappers.inner_module(module)
+    if inner is not module and has_run_as_wrapped(module, options):
+        inner = module
     given = [*as_list(optimizer), *as_list(scheduler), dataset]
     dataset, eval_data = map(wrappers.inner_data, (dataset, eval_data))
     optimizers = list(map(wrappers.inner_optimizer, as_list(optimizer)))

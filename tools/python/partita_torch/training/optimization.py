@@ -66,7 +66,9 @@ class Optimization:
         self.groups: list[Group] = []
         self.table = ScheduleTable()
         self.position = Position()
+        self._held: list[Scheduler] = []
         self._last = self._per_epoch = 0
+        self._eval_every: int | str = "epoch"
 
     def parameter_ids(self) -> set[int]:
         groups = (
@@ -104,6 +106,7 @@ class Optimization:
             )
         if self.plateaus:
             options |= plateau.options_of(self.plateaus, options)
+            self._eval_every = options.get("eval_every", "epoch")
 
     def fingerprint(self) -> list[str]:
         """Returns digests of how far the objects have come, and of their settings."""
@@ -192,7 +195,7 @@ class Optimization:
                 f"and the run has {self._last}; give fewer, or lr_schedule="
             )
         steps = range(self.position.step, self._last)
-        start = Snapshot({"": step})
+        start = Snapshot({"": self._module, "step": step})
         versions = {n: _version(x) for n, x in start.tensors().items()}
         with on_copies(self.schedulers, self.optimizers, self._module) as twins:
             for done in stepping(
@@ -314,11 +317,18 @@ class Optimization:
         return list(filter(is_state, tensors))
 
     def catch_up(
-        self, folder: Path, index: Mapping[str, Any], goes_on: bool
-    ) -> dict[str, Any]:
-        """Leaves the objects as a loop would, and returns notes for the run.
+        self,
+        folder: Path,
+        index: Mapping[str, Any],
+        *,
+        goes_on: bool,
+        is_within_epoch: bool = False,
+    ) -> None:
+        """Leaves the objects as a loop would.
 
         `index` has the counters of the state in `folder`, as a checkpoint does.
+        If the run `goes_on`, functions are not yet called for its next step.
+        With `is_within_epoch`, schedulers of epochs wait for `end_epoch`.
         """
         is_behind = index["step"] != self.position.step
         if is_behind and (rest := self.take_state(folder, index["updates"])):
@@ -326,23 +336,46 @@ class Optimization:
                 f"'{rest[0]}' of '{folder / STATE}' belongs to no parameter of "
                 "the optimizer; this is a fault of Partita, please report it"
             )
+        self._held = [
+            each
+            for each in self.schedulers
+            if each.counts_epochs and not each.is_function
+            if is_within_epoch and is_behind
+        ]
+        functions = [x for x in self.schedulers if x.is_function and goes_on]
         steps = range(self.position.step, index["step"] + 1)
-        # Only the call after the last step has not been tried, and no run needs it.
-        with contextlib.suppress(InputError):
-            for _ in stepping(
-                self.schedulers,
-                self.optimizers,
-                steps,
-                self._per_epoch,
-                goes_on,
-            ):
-                pass
+        self._step(self.schedulers, steps, functions + self._held)
         state = index.get("plateau", {})
         for each in self.plateaus if state else ():
+            is_by_epoch = self._eval_every == "epoch"
+            every = self._per_epoch if is_by_epoch else int(self._eval_every)
+            each.last_epoch += index["step"] // every - steps.start // every
             plateau.take_state(each, state, self.position.reductions)
         self.position = Position(
             index["step"], state.get("reductions", 0), index["updates"]
         )
+
+    def end_epoch(self) -> bool:
+        """Returns False if no scheduler has waited for this."""
+        held, self._held, step = self._held, [], self.position.step
+        self._step(held, range(step - 1, step + 1), [])
+        return bool(held)
+
+    def _step(
+        self,
+        schedulers: list[Scheduler],
+        steps: range,
+        waiting: list[Scheduler],
+    ) -> None:
+        # Only the call after the last step has not been tried, and no run needs it.
+        with contextlib.suppress(InputError):
+            for _ in stepping(
+                schedulers, self.optimizers, steps, self._per_epoch, waiting
+            ):
+                pass
+
+    def notes(self) -> dict[str, Any]:
+        """Returns what tells a later call that it has these very objects."""
         return {"result": self.fingerprint()} | vars(self.position)
 
 

@@ -20,6 +20,17 @@ _NOT_OF_OLD_CALLS = "epochs", "steps", "workers", "quiet", "validation_split"
 _SEEDS: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 
 
+def has_run_as_wrapped(module: Any, options: Mapping[str, Any]) -> bool:
+    """Up to version 0.3.0, a run had the names that a wrapper gives its tensors."""
+    name = type(module).__name__
+    given = options.get("run_dir")
+    return any(
+        (run.folder_of(run.notes.model) / f"{name}.onnx").exists()
+        and (given or not run.is_finished())
+        for run in ([Run(Path(given))] if given else Run.all_of(name))
+    )
+
+
 @dataclasses.dataclass
 class Identity:
     """A call is known by what it computes, and not by where or for how long."""

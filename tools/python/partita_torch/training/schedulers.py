@@ -9,7 +9,7 @@ import functools
 import math
 import operator
 import warnings
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 import torch
@@ -20,7 +20,7 @@ from ..exporting.snapshot import Snapshot
 from .unreadable import Unreadable
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(eq=False)
 class Scheduler:
     # This is an object of PyTorch or of timm, or a function of the steps done.
     own: Any
@@ -100,13 +100,13 @@ def stepping(
     optimizers: list[Any],
     steps: range,
     per_epoch: int,
-    goes_on: bool = False,
+    waiting: Container[Scheduler] = (),
 ) -> Iterator[int]:
     """Yields the first of `steps`, which count those done, and each later one at
     which a scheduler has acted. The groups then have the next step's settings.
 
-    A loop calls an object after a step, and a function before the next one. If
-    the run `goes_on`, a function's last call is left for later.
+    A loop calls an object after a step, and a function before the next one.
+    The schedulers that are `waiting` leave out their call at the last of `steps`.
     """
     active = [each for each in schedulers if not each.is_plateau]
     units = [per_epoch if each.counts_epochs else 1 for each in active]
@@ -117,9 +117,7 @@ def stepping(
             is_due = done % (unit * each.frequency) == 0
             if done == steps.start:
                 is_due &= each.is_function
-            if goes_on and done == steps[-1]:
-                is_due &= not each.is_function
-            if is_due:
+            if is_due and not (done == steps[-1] and each in waiting):
                 try:
                     # PyTorch would miss the optimizer's own steps.
                     with warnings.catch_warnings(action="ignore"):

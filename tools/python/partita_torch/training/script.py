@@ -9,6 +9,7 @@ from typing import Any
 from torch import nn
 
 from ..devices.host import Placement
+from ..errors import InputError
 from .binding import Loss
 from .callbacks import Callbacks
 from .data_loaders import open_data
@@ -38,7 +39,7 @@ class Script:
     objects: Optimization | None = None
 
     def __post_init__(self, accumulation: int) -> None:
-        self.data = self.open_data()
+        self.data = self._open_data()
         self.extent = Extent(self.data, self.options, accumulation)
         self.progress = Progress(lambda: self.extent.count_epoch(True))
 
@@ -46,7 +47,17 @@ class Script:
     def is_strict(self) -> bool:
         return bool(self.options.get("strict", True))
 
-    def open_data(self) -> Datasets:
+    def reopen_data(self) -> Datasets:
+        """Returns the data as a callback has left them."""
+        data = self._open_data()
+        if not self.extent.fits(data):
+            raise InputError(
+                "a callback has changed the length of the data or the size of "
+                "their batches; do that between two calls of train()"
+            )
+        return data
+
+    def _open_data(self) -> Datasets:
         return open_data(
             self.dataset, self.eval_data, self.options, self.wishes
         )

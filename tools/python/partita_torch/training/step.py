@@ -161,6 +161,11 @@ class Recipe:
             name += "_"
         self.others[name] = self.root._modules[name] = owner
 
+    def follow_layers(self) -> None:
+        """Takes over the layers that have been assigned to the module since."""
+        self.root._modules.clear()
+        self.root._modules.update(self.module._modules | self.others)
+
     def learn(self) -> bool:
         """Provides what a trace has missed. False if there was nothing."""
         has_learnt = self.progress.learn() or bool(self._missed_words)

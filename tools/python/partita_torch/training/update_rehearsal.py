@@ -58,7 +58,9 @@ def _names_of_trained(export: Export) -> dict[torch.Tensor, list[str]]:
 
 def check_groups(export: Export, objects: Optimization) -> None:
     """A tensor in no group would get the defaults of the first optimizer."""
-    counts = collections.Counter(n for x in objects.groups for n in x.parameters)
+    counts = collections.Counter(
+        n for x in objects.groups for n in x.parameters
+    )
     for names in _names_of_trained(export).values():
         if (count := sum(counts[name] for name in names)) != 1:
             raise RuntimeError(

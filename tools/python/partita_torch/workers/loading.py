@@ -68,11 +68,16 @@ def check_map_style(dataset: object) -> None:
         raise DatasetError(f"has no samples; it runs in '{os.getcwd()}'")
 
 
-def load(file: str, name: str, copies: Path | None, seed: int) -> Any:
-    """Returns the data set FILE:NAME, from a copy of the file if there is one."""
+def names_in(file: str, copies: Path | None, seed: int) -> dict[str, Any]:
+    """Returns what a file defines, from a copy of it if there is one."""
     path = Path(file).absolute()
     copy = copies and copies / path.relative_to("/")
-    names = _namespace(path, copy if copy and copy.exists() else path, seed)
+    return _namespace(path, copy if copy and copy.exists() else path, seed)
+
+
+def load(file: str, name: str, copies: Path | None, seed: int) -> Any:
+    """Returns the data set FILE:NAME."""
+    path, names = Path(file), names_in(file, copies, seed)
     if name not in names:
         own = [
             repr(key)

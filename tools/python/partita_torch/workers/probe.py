@@ -26,7 +26,7 @@ _SPREAD_DEPTH = 6
 _SPREAD_SECONDS = 3
 
 
-def _moments(array: np.ndarray) -> list[float]:
+def moments_of(array: np.ndarray) -> list[float]:
     """Returns numbers that two hosts share, up to their rounding."""
     values = array.ravel()[:: array.size // 99991 + 1].astype(np.float64)
     values = np.append(values[np.isfinite(values)], 0)
@@ -37,7 +37,7 @@ def _moments(array: np.ndarray) -> list[float]:
 def _moments_of_inputs(
     samples: Samples, arrays: Mapping[Any, np.ndarray]
 ) -> list[list[float]]:
-    return [_moments(arrays[key]) for key in samples.keys.values()]
+    return [moments_of(arrays[key]) for key in samples.keys.values()]
 
 
 def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:

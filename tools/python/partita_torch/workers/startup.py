@@ -11,11 +11,14 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from .fields import Input
+import numpy as np
+
+from .fields import DatasetError, Input, arrays_of, count_patches
 from .loader_rows import LoaderRows
 from .loaders import is_loader
-from .loading import Samples, check_map_style, explain, load
-from .probe import probe, spread_moments
+from .loading import Samples, check_map_style, explain, load, names_in
+from .probe import moments_of, probe, spread_moments
+from .processes import in_child
 from .server import Server
 
 # The program passes these descriptors.
@@ -42,6 +45,30 @@ def _samples_of(
     return Samples(data, seed, inputs)
 
 
+def first_moments(data: Any) -> list[list[float]]:
+    """Returns numbers of sample 0 that any process should find alike."""
+    samples = _samples_of(data, 0, [], evaluates=False)
+    samples.adopt(samples.measure())
+    sample = samples.get(0)
+    arrays = arrays_of(sample[0] if count_patches(sample) else sample)
+    return [moments_of(each) for each in arrays.values()]
+
+
+def _compare_with_caller(data: Any, expected: Any) -> None:
+    """A pickle has only the names of the classes and functions of other files."""
+    if expected is None:
+        return
+    found = in_child(lambda: first_moments(data))
+    for own, callers in zip(found, expected):  # noqa: B905
+        if not np.allclose(own, callers, 0, 1e-4 * callers[0]):
+            raise DatasetError(
+                "has another first sample here than in the script. Workers "
+                "import the script's other files anew, and miss what it has "
+                "assigned to their globals; cloudpickle.register_pickle_by_value"
+                "(module) sends those along, and strict=False skips this test"
+            )
+
+
 def open_server(request: dict[str, Any]) -> Server:
     copies, seed = _enter_launch_directory(), request["seed"]
     inputs = [Input(**each) for each in request["inputs"]]
@@ -52,6 +79,8 @@ def open_server(request: dict[str, Any]) -> Server:
             data = load(file, name, copies, seed)
             datasets.append(_samples_of(data, seed, inputs, evaluates))
             found = probe(datasets[-1])
+            names = names_in(file, copies, seed)
+            _compare_with_caller(data, names.get(f"moments of {name}"))
             if request["has_other_hosts"]:
                 found["moments"] |= spread_moments(datasets[-1])
             descriptions.append(found | {"host": host})

@@ -1,0 +1,147 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Calls a script's callbacks while the ranks wait, and follows what they change.
+
+If that matters to the ranks, the run pauses. It is launched again with the
+script's objects as they are then.
+"""
+
+import dataclasses
+import functools
+from pathlib import Path
+from typing import Any
+
+from ..errors import InputError
+from .change_log import known_objects
+from .changes import Change, Watch, spell
+from .export import Export
+from .launch import Launch
+from .preparation import Preparation
+from .rehearsals import rehearse_step
+from .runs import index_of
+from .script import Script
+
+
+@dataclasses.dataclass
+class Inspection:
+    """Answers the requests "step" and "epoch" of one launch."""
+
+    launch: Launch
+    preparation: Preparation
+    # The next launch takes this, if a callback asks for one.
+    following: Export | None = None
+    _staged_step: int = 0
+    _answered_step: int = 0
+
+    def __call__(self, folder: Path, request: dict[str, Any]) -> dict[str, Any]:
+        launch, export, step = self.launch, self.launch.export, request["step"]
+        script = export.script
+        # A run that has lost a host repeats steps, and a loop's callbacks do not.
+        if step <= self._answered_step or (
+            script.objects and step < script.objects.position.step
+        ):
+            return {"pause": step == self._staged_step and bool(self.following)}
+        export.load_weights(launch.model, folder)
+        launch.shown_step, known = step, known_objects(export)
+        change = self._call_back(folder, request)
+        if step == script.extent.last_step():
+            change.is_of_model |= bool(change.edits["step"])
+        elif change.names():
+            self._follow(change, request["averaged"])
+        if change.names():
+            launch.log.add(step, change, known)
+        if change.needs_pause:
+            launch.log.stage_pause(
+                step, change, self.following or export, folder
+            )
+            launch.note_state()
+            self._staged_step = step
+        if self.following:
+            again = ", and is compiled again" * change.is_of_model
+            script.say(
+                f"changed   {spell(change.names())} after step {step}; the run "
+                f"takes that over{again}"
+            )
+        self._answered_step = step
+        return {"pause": bool(self.following)}
+
+    def commit(self) -> None:
+        """Keeps the last change for further launches, once this one has ended."""
+        if not self._staged_step:
+            return
+        checkpoint = self.launch.last_checkpoint()
+        if not checkpoint or index_of(checkpoint)["step"] < self._staged_step:
+            raise RuntimeError(
+                f"the run could not save step {self._staged_step}, after which a "
+                "callback has changed it; check the disk"
+            )
+        self.launch.log.commit_pause(self._staged_step)
+
+    def _call_back(self, folder: Path, request: dict[str, Any]) -> Change:
+        launch, script = self.launch, self.launch.export.script
+        objects, due, changes = (
+            script.objects,
+            script.callbacks.due(request),
+            [],
+        )
+        if objects:
+            is_within = "on_step_end" in due
+            objects.catch_up(
+                folder, request, goes_on=True, is_within_epoch=is_within
+            )
+        launch.note_state()
+        for callback in due.values():
+            watch = Watch(launch.export)
+            try:
+                with script.placement.on_devices():
+                    callback(script.wrapped, launch.metrics())
+                changes.append(watch.change())
+            finally:
+                if objects and objects.end_epoch():
+                    launch.note_state()
+        return functools.reduce(Change.extend, changes, Change())
+
+    def _follow(self, change: Change, is_averaged: bool) -> None:
+        """Prepares the next launch, if the change matters to the ranks."""
+        old, preparation = self.launch.export, self.preparation
+        script = old.script
+        _check_change(script, change, is_averaged)
+        data = script.reopen_data() if change.is_of_data else old.data
+        if not (change.needs_pause or change.edits["step"]):
+            return
+        export = preparation.export(data)
+        change.is_of_model |= export.graph != old.graph
+        change.is_of_model |= export.trained.keys() != old.trained.keys()
+        if not change.needs_pause:
+            for file in export.scratch.iterdir():
+                file.unlink()
+            return
+        _check_change(script, change, is_averaged)
+        preparation.complete(export)
+        if script.objects:
+            preparation.plan(export, self.launch.folder, is_changed=True)
+        if preparation.rehearses and export.operators != old.operators:
+            script.say(rehearse_step(export, None))
+        self.following = export
+
+
+def _check_change(script: Script, change: Change, is_averaged: bool) -> None:
+    objects, obstacle = script.objects, ""
+    if "lora" in script.options and (change.tensors or change.is_of_model):
+        obstacle = "with lora=, a callback sees the adapters merged"
+    elif is_averaged and (change.tensors or change.flags):
+        obstacle = "with ema=, gossip or DiLoCo, a callback sees an average"
+    elif is_averaged and change.is_of_optimizer and "ema" not in script.options:
+        obstacle = "with gossip or DiLoCo, each replica has its own optimizer"
+    elif (
+        objects
+        and objects.plateaus
+        and (change.is_of_optimizer or change.flags)
+    ):
+        obstacle = "the run steps ReduceLROnPlateau itself"
+    if obstacle:
+        raise InputError(
+            f"a callback has changed {spell(change.names())}, which the run "
+            f"cannot follow: {obstacle}. Make that change between two calls of "
+            "train()"
+        )

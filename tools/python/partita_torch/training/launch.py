@@ -1,0 +1,113 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Hands an export to a run, and gives the script's objects what the run has."""
+
+import dataclasses
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from ..digests import digest_of_weights
+from .callbacks import Handler, Listener
+from .change_log import PARAMETERS, ChangeLog
+from .export import DATASETS, Export
+from .process import Terminated, run_training
+from .runs import Notes, Run, index_of, read_metrics
+
+
+@dataclasses.dataclass
+class Launch:
+    """Is one start of `partita train`."""
+
+    export: Export
+    run: Run
+    notes: Notes
+    # This has the inputs and the notes. The model may be that of an earlier launch.
+    folder: Path
+    model: Path
+    # The modules have the weights of this step, as its callbacks have left them.
+    shown_step: int = 0
+
+    @property
+    def log(self) -> ChangeLog:
+        return ChangeLog(self.run.folder_of(self.notes.changes))
+
+    def start(self, options: Mapping[str, Any], inspect: Handler) -> bool:
+        """Returns False if `inspect`, which calls the callbacks, has paused it."""
+        export, seed = self.export, self.notes.seed or 0
+        words = [self.model, "--run-dir", self.run.directory, f"--seed={seed}"]
+        for key in export.data.datasets:
+            flag = key.replace("_", "-")
+            words.append(f"--{flag}={self.folder / DATASETS}:{key}")
+        handlers = {"epoch": inspect, "step": inspect}
+        if scorer := export.scorer():
+            handlers["metrics"] = dataclasses.replace(scorer, seed=seed)
+        listener = Listener(self.folder / "callbacks", handlers)
+        options = {**options, **self._own_options(listener)}
+        answer = listener.answer if "callback_dir" in options else None
+
+        saved = Path(options.get("save", self.run.directory / "weights"))
+        saved_before = _time_of_weights(saved)
+        try:
+            has_ended = run_training(words, options, answer)
+        except (KeyboardInterrupt, Terminated, RuntimeError) as error:
+            if isinstance(error, RuntimeError) and not listener.failure:
+                raise
+            if _time_of_weights(saved) != saved_before:
+                self._take_result(goes_on=True)
+            if not listener.failure:
+                raise
+        finally:
+            listener.close()
+        if listener.failure:
+            raise listener.failure
+        if has_ended:
+            self._take_result(goes_on=False)
+        return has_ended
+
+    def _own_options(self, listener: Listener) -> dict[str, Any]:
+        script = self.export.script
+        options = script.callbacks.options(bool(script.objects))
+        if options:
+            options["callback_dir"] = listener.folder
+        if script.objects:
+            options |= script.objects.options(self.folder)
+            options |= script.extent.as_options()
+        if self.notes.changes and (pause := self.log.last_pause()):
+            options["amend"] = pause
+        return options
+
+    def last_checkpoint(self) -> Path | None:
+        return self.run.last_checkpoint(self.export.options.get("checkpoint"))
+
+    def _take_result(self, goes_on: bool) -> None:
+        objects, checkpoint = self.export.script.objects, self.last_checkpoint()
+        index = index_of(checkpoint) if checkpoint else {}
+        # A run that has lost a host may end behind what a callback has seen.
+        if objects and index.get("step", 0) < objects.position.step:
+            return
+        # What the last callback has done to the weights stays, as after a loop.
+        if not index.get("step") == self.shown_step > 0 or "best" in index:
+            self.export.load_weights(self.model, self.run.directory)
+        if checkpoint and objects:
+            objects.catch_up(checkpoint, index, goes_on=goes_on)
+        self.note_state()
+
+    def note_state(self) -> None:
+        """Lets the same call find the run again, with the objects as they are."""
+        notes, objects = self.notes, self.export.script.objects
+        notes.result = digest_of_weights(self.export.recipe.root)
+        if objects:
+            notes.optimizer = (notes.optimizer or {}) | objects.notes()
+        notes.write(self.folder)
+
+    def metrics(self) -> dict[str, Any]:
+        directory = self.run.directory
+        file = self.export.options.get("metrics", directory / "metrics.jsonl")
+        return read_metrics(Path(file)) | {"run_dir": os.fspath(directory)}
+
+
+def _time_of_weights(folder: Path) -> int | None:
+    file = folder / PARAMETERS
+    return file.stat().st_mtime_ns if file.exists() else None
