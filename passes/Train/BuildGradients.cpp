@@ -323,6 +323,9 @@ private:
 
   /// A parameter the loss does not depend on keeps its value; say so once.
   static void freezeUnreached(ModuleOp module, const ReverseSweep &sweep) {
+    // A branch that the loss ignores may have hundreds of parameters.
+    constexpr int64_t kMostNamed = 8;
+    int64_t unreached = 0;
     for (auto variable : module.getOps<VariableOp>()) {
       if (variable.getRole() != Role::parameter)
         continue;
@@ -336,11 +339,15 @@ private:
         variable.setRole(Role::state);
         continue;
       }
-      variable.emitWarning() << "parameter '" << variable.getSymName()
-                             << "' does not influence the loss and keeps its "
-                                "value";
+      if (++unreached <= kMostNamed)
+        variable.emitWarning() << "parameter '" << variable.getSymName()
+                               << "' does not influence the loss and keeps its "
+                                  "value";
       variable.setRole(Role::buffer);
     }
+    if (unreached > kMostNamed)
+      emitWarning(module.getLoc())
+          << unreached << " parameters in all do not influence the loss";
   }
 
   static void eraseGradientMarks(ModuleOp module) {

@@ -72,7 +72,8 @@ def test_statistics_move_as_in_pytorch(h):
         ("--micro-batch 4", 4),
         ("--ranks 2 --pipeline 2 --micro-batch 4", 4),
     ):
-        h.compile(f"--batch 8 --loss mse {plan}")
+        said = h.compile(f"--batch 8 --loss mse {plan}")
+        assert "10 parameters in all do not influence the loss" in said
         expect_state(h, module, x, labels, micro_batch)
 
 
