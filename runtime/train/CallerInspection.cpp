@@ -5,9 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "checkpoint/Snapshot.h"
+#include "checkpoint/TensorFiles.h"
 #include "train/Callback.h"
 #include "train/CallerLink.h"
-#include "train/Variables.h"
 
 using namespace partita;
 
@@ -33,11 +34,8 @@ public:
       run.progress->finish();
     const std::string &folder = options.callbackFolder;
     run.withModel([&] { run.saveParameters(folder); });
-    if (options.showsOptimizer) {
-      RankLog::Doing doing(run.log, Activity::files);
-      saveOptimizerState(program, state.step, joinPath(folder, kOptimizerFile),
-                         run.world, run.rank);
-    }
+    if (options.showsOptimizer)
+      saveOptimizerState(joinPath(folder, kOptimizerFile));
     bool endsEpoch = options.asksAfterEpochs && state.position.sample == 0;
     try {
       askCaller(run, endsEpoch ? "epoch" : "step");
@@ -48,6 +46,9 @@ public:
   }
 
 private:
+  /// Writes the state of the first replica. All ranks call this.
+  void saveOptimizerState(const std::string &path);
+
   bool asksAfter(std::int64_t step) const {
     return isDue(step, options.callbackEvery) ||
            (options.asksAfterEpochs && plan && plan->endsEpoch(step));
@@ -55,6 +56,40 @@ private:
 };
 
 } // namespace
+
+void CallerInspection::saveOptimizerState(const std::string &path) {
+  RankLog::Doing doing(run.log, Activity::files);
+  // A snapshot knows which ranks have the moments, which may be servers.
+  Snapshot snapshot(program, run.rank, run.steps->emitted().ownedShards(),
+                    Keeping::first, run.world);
+  snapshot.leaveInPlace();
+  std::vector<const Tensor *> tensors = variablesOf(program, {Role::optimizer});
+  SafetensorsWriter writer = announceTensors(program, tensors, "", HostState());
+  if (run.isFirst())
+    writer.begin(path);
+  for (const Tensor *tensor : tensors)
+    for (Range chunk : chunksOf(*tensor)) {
+      std::vector<std::byte> bytes;
+      if (!run.isFirst())
+        for (const Snapshot::Part &part : snapshot.partsOf(0, *tensor, chunk)) {
+          const std::byte *own = snapshot.find(part.extent);
+          bytes.insert(bytes.end(), own, own + part.extent.bytes);
+        }
+      auto sent = run.world.gather(bytes.data(), bytes.size());
+      if (!run.isFirst())
+        continue;
+      std::vector<std::int64_t> taken(sent.size());
+      bytes.resize(chunk.size() * sizeOf(tensor->type));
+      snapshot.read(0, *tensor, chunk, bytes.data(),
+                    [&](int rank, const Snapshot::Extent &extent) {
+                      taken[rank] += extent.bytes;
+                      return &sent[rank][taken[rank] - extent.bytes];
+                    });
+      writer.append(bytes.data(), bytes.size());
+    }
+  if (run.isFirst())
+    writer.commit();
+}
 
 std::unique_ptr<Callback> partita::makeCallerInspection(RankContext &run) {
   return std::make_unique<CallerInspection>(run);

@@ -214,11 +214,10 @@ void partita::saveGradients(const Program &program, float factor,
     writer.commit();
 }
 
-static void saveTensors(const Program &program,
-                        const std::vector<const Tensor *> &tensors,
-                        const HostState &host, std::int64_t step,
-                        const std::string &path, World &world,
-                        const Rank &rank) {
+void partita::saveModel(const Program &program, const HostState &host,
+                        std::int64_t step, const std::string &path,
+                        World &world, const Rank &rank) {
+  std::vector<const Tensor *> tensors = modelVariables(program, host);
   SafetensorsWriter writer = announceTensors(program, tensors, "", host);
   writer.note(kStepNote, std::to_string(step));
   if (world.rank == 0)
@@ -236,20 +235,6 @@ static void saveTensors(const Program &program,
   }
   if (world.rank == 0)
     writer.commit();
-}
-
-void partita::saveModel(const Program &program, const HostState &host,
-                        std::int64_t step, const std::string &path,
-                        World &world, const Rank &rank) {
-  saveTensors(program, modelVariables(program, host), host, step, path, world,
-              rank);
-}
-
-void partita::saveOptimizerState(const Program &program, std::int64_t step,
-                                 const std::string &path, World &world,
-                                 const Rank &rank) {
-  saveTensors(program, variablesOf(program, {Role::optimizer}), HostState(),
-              step, path, world, rank);
 }
 
 const Tensor *partita::findDifferingCopy(const Program &program, World &world,

@@ -71,11 +71,6 @@ void saveGradients(const Program &program, float factor,
 void saveModel(const Program &program, const HostState &host, std::int64_t step,
                const std::string &path, World &world, const Rank &rank);
 
-/// The same for the state of the optimizer.
-void saveOptimizerState(const Program &program, std::int64_t step,
-                        const std::string &path, World &world,
-                        const Rank &rank);
-
 /// Compares, bit by bit, what ranks of a replica hold of the same tile.
 /// Returns the first variable whose copies differ, or null; the same on all
 /// ranks, which all call it while their streams are idle.

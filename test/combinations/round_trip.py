@@ -7,6 +7,8 @@
 """Takes the program of one row through a whole job, beside PyTorch."""
 
 import copy
+import json
+import threading
 from pathlib import Path
 
 import numpy as np
@@ -55,14 +57,43 @@ def train(flags):
     return metric("loss")
 
 
+def pause_by_callback(flags):
+    """Looks at each step, and pauses the run at the last one."""
+    folder, ended, requests = Path("caller").absolute(), threading.Event(), {}
+
+    def answer():
+        while not ended.wait(0.005):
+            for file in folder.glob("request-*"):
+                if file.name[8:].isdecimal() and file not in requests:
+                    requests[file] = json.loads(file.read_text())
+                    reply = {"pause": requests[file]["step"] == PAUSE}
+                    (folder / "new").write_text(json.dumps(reply))
+                    (folder / "new").replace(folder / f"reply-{file.name[8:]}")
+
+    caller = threading.Thread(target=answer)
+    caller.start()
+    try:
+        callback = "--callback optimizer --callback-every 1 --callback-dir caller"
+        train(f"--steps {PAUSE} --checkpoint state {callback} {flags}")
+    finally:
+        ended.set()
+        caller.join()
+    assert [each["step"] for each in requests.values()] == [1, PAUSE]
+    # Replicas have moments of their own.
+    if not any(each["averaged"] for each in requests.values()):
+        (saved,) = Path("state").glob("step-*/optimizer.safetensors")
+        for name, shown in load_file(folder / saved.name).items():
+            assert torch.equal(shown, load_file(saved)[name]), f"shows {name}"
+
+
 def train_and_resume(target, run_flags):
     """Returns the losses. No pause, check or CUDA graph may change a bit."""
     on, off = ("--graphs on", "--graphs off") if target == "cuda" else ("", "")
-    remove("unbroken", "resumed", "state")
+    remove("unbroken", "resumed", "state", "caller")
     losses = train(
         f"--steps {STEPS} --save unbroken --check-replicas {on} {run_flags}"
     )
-    train(f"--steps {PAUSE} --checkpoint state {off} {run_flags}")
+    pause_by_callback(f"{off} {run_flags}")
     again = train(
         f"--steps {STEPS} --checkpoint state --resume state --save resumed "
         f"--eval --predict predicted --eval-data first {off} {run_flags} "
