@@ -12,6 +12,7 @@ import numpy as np
 import partita_torch
 import pytest
 import torch
+import tqdm
 from partita_torch import InputError, SeededLoader
 from partita_torch.training.data_loaders import open_data
 from partita_torch.training.padding import Wishes
@@ -75,7 +76,7 @@ def test_mixup_with_a_short_last_batch_resumes_bitwise(capsys):
     assert losses_of(call(whole, loader, epochs=3, **options)) == pytest.approx(
         expected, rel=1e-4
     )
-    assert "short last batch, so that is filled up" in capsys.readouterr().out
+    assert "a short batch, which is filled up" in capsys.readouterr().out
     call(resumed, loader, steps=4, run_dir="run", **options)
     call(resumed, loader, epochs=3, run_dir="run", workers=1, **options)
     expect_state(resumed, whole, tolerance=0)
@@ -315,3 +316,13 @@ def test_refusals():
     )
     with pytest.raises(DatasetError, match="has 2 samples, and batch 0 has 3"):
         uneven.get(3)
+
+
+def test_a_used_progress_bar_is_no_generator_of_the_data():
+    class Rows(list):
+        bar = tqdm.tqdm
+
+    loader = DataLoader(Rows(range(8)), 4, shuffle=True)
+    list(tqdm.tqdm([0]))
+    plain = DataLoader(range(8), 4, shuffle=True)
+    assert torch.equal(*(next(iter(SeededLoader(x))) for x in (loader, plain)))

@@ -134,7 +134,7 @@ def test_changes_arrive_and_a_new_process_repeats_them(capsys):
     [
         dict(ranks=2, zero=3, micro_batch=1),
         dict(ranks=2, pipeline=2, micro_batch=2),
-        dict(ranks=3, servers=1, save_frozen="off"),
+        dict(ranks=2, servers=1, sync="parameter_server", save_frozen="off"),
         dict(grid="2:model", offload="optimizer"),
         pytest.param(dict(hosts="localhost:2"), marks=pytest.mark.requires("mpi")),
     ],

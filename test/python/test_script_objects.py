@@ -108,7 +108,9 @@ def test_all_classes_and_schedulers_over_two_calls(capsys):
         def each_step(counts=counts):
             for each in own + steppers[:3]:
                 each.step()
-            steppers[5](next(counts))
+            # A function is called only for a step that follows.
+            if (count := next(counts)) < 6:
+                steppers[5](count)
 
         for done in 1, 2:
             expected += epoch(theirs, data, each_step)

@@ -102,7 +102,7 @@ def test_iterables_give_their_batches_in_each_pass():
         (2 * each for each in list(torch.arange(4).view(2, 2))),
         itertools.chain(list(Wrapper())),
     ):
-        seeded = SeededLoader(inner_data(data))
+        seeded = SeededLoader(data)
         passes = [[each.tolist() for each in seeded] for _ in range(2)]
         assert passes == [[[0, 2], [4, 6]]] * 2
     begun = generate()

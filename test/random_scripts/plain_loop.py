@@ -52,8 +52,6 @@ def loop(script):
             _step_schedulers(script)
         if f.on_epoch_end:
             script.on_epoch_end(script.model, metrics)
-    # The call leaves the rates that a further step would have.
-    _set_rates(script, f.epochs if f.by_epoch else done)
     return history
 
 

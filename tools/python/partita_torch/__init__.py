@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from .exporting.tracing.matching import match
     from .models.pretrained import load_pretrained
     from .training.interface import train
-    from .workers.loaders import SeededLoader
+    from .training.seeded_loader import SeededLoader
     from .workers.seeding import SeededDataset
 
 __all__ = [
@@ -34,7 +34,7 @@ def __getattr__(name: str) -> object:
         "match": ".exporting.tracing.matching",
         "train": ".training.interface",
         "SeededDataset": ".workers.seeding",
-        "SeededLoader": ".workers.loaders",
+        "SeededLoader": ".training.seeded_loader",
     }
     if name not in modules:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -268,6 +268,9 @@ class Snapshot:
     def _visit(self, path: str, thing: Any) -> None:
         if isinstance(thing, dict | list | tuple | set | collections.deque):
             self._visit_container(path, thing)
+            # A data set may be a list with attributes and methods of its own.
+            if _is_users_class(type(thing)) and type(thing).__dictoffset__:
+                self._visit_object(path, thing)
         elif generator := _generator_holder(thing):
             self.generators.add(path)
             self._hold(path, generator)

@@ -85,10 +85,7 @@ class Inspection:
             [],
         )
         if objects:
-            is_within = "on_step_end" in due
-            objects.catch_up(
-                folder, request, goes_on=True, is_within_epoch=is_within
-            )
+            objects.catch_up(folder, request, "on_step_end" in due)
         launch.note_state()
         for callback in due.values():
             watch = Watch(launch.export)

@@ -55,7 +55,7 @@ class Launch:
             if isinstance(error, RuntimeError) and not listener.failure:
                 raise
             if _time_of_weights(saved) != saved_before:
-                self._take_result(goes_on=True)
+                self._take_result()
             if not listener.failure:
                 raise
         finally:
@@ -63,7 +63,7 @@ class Launch:
         if listener.failure:
             raise listener.failure
         if has_ended:
-            self._take_result(goes_on=False)
+            self._take_result()
         return has_ended
 
     def _own_options(self, listener: Listener) -> dict[str, Any]:
@@ -81,7 +81,7 @@ class Launch:
     def last_checkpoint(self) -> Path | None:
         return self.run.last_checkpoint(self.export.options.get("checkpoint"))
 
-    def _take_result(self, goes_on: bool) -> None:
+    def _take_result(self) -> None:
         objects, checkpoint = self.export.script.objects, self.last_checkpoint()
         index = index_of(checkpoint) if checkpoint else {}
         # A run that has lost a host may end behind what a callback has seen.
@@ -91,7 +91,7 @@ class Launch:
         if not index.get("step") == self.shown_step > 0 or "best" in index:
             self.export.load_weights(self.model, self.run.directory)
         if checkpoint and objects:
-            objects.catch_up(checkpoint, index, goes_on=goes_on)
+            objects.catch_up(checkpoint, index)
         self.note_state()
 
     def note_state(self) -> None:

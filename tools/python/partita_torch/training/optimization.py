@@ -5,8 +5,9 @@
 import contextlib
 import copy
 import dataclasses
+import functools
 import warnings
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -66,7 +67,7 @@ class Optimization:
         self.groups: list[Group] = []
         self.table = ScheduleTable()
         self.position = Position()
-        self._held: list[Scheduler] = []
+        self._held: list[Callable[[], None]] = []
         self._last = self._per_epoch = 0
         self._eval_every: int | str = "epoch"
 
@@ -320,46 +321,64 @@ class Optimization:
         self,
         folder: Path,
         index: Mapping[str, Any],
-        *,
-        goes_on: bool,
         is_within_epoch: bool = False,
     ) -> None:
         """Leaves the objects as a loop would.
 
         `index` has the counters of the state in `folder`, as a checkpoint does.
-        If the run `goes_on`, functions are not yet called for its next step.
         With `is_within_epoch`, schedulers of epochs wait for `end_epoch`.
         """
-        is_behind = index["step"] != self.position.step
-        if is_behind and (rest := self.take_state(folder, index["updates"])):
+        before, step = self.position, index["step"]
+        if step != before.step and (
+            rest := self.take_state(folder, index["updates"])
+        ):
             raise RuntimeError(
                 f"'{rest[0]}' of '{folder / STATE}' belongs to no parameter of "
                 "the optimizer; this is a fault of Partita, please report it"
             )
-        self._held = [
+        self.position = Position(step, before.reductions, index["updates"])
+        # A loop calls a function only when its step begins.
+        functions = [x for x in self.schedulers if x.is_function]
+        holds = is_within_epoch and step != before.step
+        held = [
             each
             for each in self.schedulers
-            if each.counts_epochs and not each.is_function
-            if is_within_epoch and is_behind
+            if holds and each.counts_epochs and not each.is_function
         ]
-        functions = [x for x in self.schedulers if x.is_function and goes_on]
-        steps = range(self.position.step, index["step"] + 1)
-        self._step(self.schedulers, steps, functions + self._held)
-        state = index.get("plateau", {})
-        for each in self.plateaus if state else ():
-            is_by_epoch = self._eval_every == "epoch"
-            every = self._per_epoch if is_by_epoch else int(self._eval_every)
-            each.last_epoch += index["step"] // every - steps.start // every
-            plateau.take_state(each, state, self.position.reductions)
-        self.position = Position(
-            index["step"], state.get("reductions", 0), index["updates"]
+        self._step(
+            self.schedulers, range(before.step, step + 1), functions + held
         )
+        rest_of_epoch = range(step - 1, step + 1)
+        self._held = [
+            functools.partial(self._step, held, rest_of_epoch, [])
+        ] * bool(held)
+        if self.plateaus and "plateau" in index:
+            follow = functools.partial(
+                self._follow_plateaus, index["plateau"], before.step
+            )
+            if (
+                holds
+                and self._eval_every == "epoch"
+                and not step % self._per_epoch
+            ):
+                self._held.append(follow)
+            else:
+                follow()
 
     def end_epoch(self) -> bool:
         """Returns False if no scheduler has waited for this."""
-        held, self._held, step = self._held, [], self.position.step
-        self._step(held, range(step - 1, step + 1), [])
+        held, self._held = self._held, []
+        for each in held:
+            each()
         return bool(held)
+
+    def _follow_plateaus(self, state: dict[str, Any], since: int) -> None:
+        is_by_epoch = self._eval_every == "epoch"
+        every = self._per_epoch if is_by_epoch else int(self._eval_every)
+        for each in self.plateaus:
+            each.last_epoch += self.position.step // every - since // every
+            plateau.take_state(each, state, self.position.reductions)
+        self.position.reductions = state["reductions"]
 
     def _step(
         self,

@@ -21,10 +21,6 @@ Arrays = dict[Any, np.ndarray]
 # that goes in front. It is a tuple, so that hosts need no package to unpickle it.
 Padding = tuple[tuple[int, ...], float, bool]
 
-SHORT_BATCH_NOTE = (
-    "does not drop a short last batch, so that is filled up with copies of its "
-    "own samples, which count in the loss; drop_last=True avoids that"
-)
 # So many batches stand for a stream without an end.
 _ENDLESS = 1 << 36
 _MOST_COUNTED = 200_000
@@ -168,7 +164,12 @@ class LoaderRows(Samples):
         if self._loader.is_stream and loader.num_workers > 1:
             notes.append("is read by one worker, in the order of num_workers=0")
         if not self._evaluates and self._loader.may_end_short():
-            notes.append(SHORT_BATCH_NOTE)
+            ends = "may end" if self.is_sequential else "ends"
+            notes.append(
+                f"{ends} a pass with a short batch, which is filled up with "
+                "copies of its own samples, and these count in the loss"
+                + "; drop_last=True avoids that" * self._loader.collates
+            )
         return notes
 
     def worker_of(self, number: int) -> int | None:

@@ -88,11 +88,7 @@ class _Cursor:
 
 
 class SeededLoader:
-    """A DataLoader with the order and the draws that it has in a run of Partita.
-
-    Iterate over this to compare a run with a loop in PyTorch; each iteration is
-    the next epoch. Reading a batch reseeds the global generators.
-    """
+    """A plain DataLoader, whose every iteration is the next epoch of a run."""
 
     def __init__(self, loader: Any, seed: int = 0) -> None:
         data = sys.modules["torch"].utils.data

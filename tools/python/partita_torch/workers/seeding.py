@@ -21,6 +21,9 @@ import numpy as np
 Seeder = Callable[[int], object]
 
 _LIBRARIES = tuple({sysconfig.get_path(name) for name in ("stdlib", "purelib")})
+# What these hold differs between processes, such as the generator of the names
+# of the locks that tqdm makes on its first use.
+_OF_THE_PROCESS = "logging", "multiprocessing", "tempfile", "threading"
 _LEAVES = (str, bytes, int, float, type(None), np.ndarray, np.generic)
 
 
@@ -113,6 +116,8 @@ def _parts(thing: Any) -> Iterable[object]:
         return members.values() if _is_users(members.get("__file__")) else []
     if isinstance(thing, type):
         return [*vars(thing).values(), *thing.__bases__]
+    if str(kind.__module__).partition(".")[0] in _OF_THE_PROCESS:
+        return []
     parts: list[object] = [kind]
     if isinstance(thing, functools.partial):
         parts += [thing.func, thing.args, thing.keywords]

@@ -19,6 +19,7 @@ from .loaders import is_loader
 from .loading import Samples, check_map_style, explain, load, names_in
 from .probe import moments_of, probe, spread_moments
 from .processes import in_child
+from .seeding import own_seeders
 from .server import Server
 
 # The program passes these descriptors.
@@ -45,21 +46,24 @@ def _samples_of(
     return Samples(data, seed, inputs)
 
 
-def first_moments(data: Any) -> list[list[float]]:
-    """Returns numbers of sample 0 that any process should find alike."""
+def first_moments(data: Any) -> tuple[int, list[list[float]]]:
+    """Returns the count of the data's own generators, and numbers of sample 0."""
     samples = _samples_of(data, 0, [], evaluates=False)
     samples.adopt(samples.measure())
     sample = samples.get(0)
     arrays = arrays_of(sample[0] if count_patches(sample) else sample)
-    return [moments_of(each) for each in arrays.values()]
+    return len(own_seeders(data)), list(map(moments_of, arrays.values()))
 
 
 def _compare_with_caller(data: Any, expected: Any) -> None:
     """A pickle has only the names of the classes and functions of other files."""
     if expected is None:
         return
-    found = in_child(lambda: first_moments(data))
-    for own, callers in zip(found, expected):  # noqa: B905
+    generators, found = in_child(lambda: first_moments(data))
+    # A further generator moves the seeds of the others, which does no harm.
+    if generators != expected[0]:
+        return
+    for own, callers in zip(found, expected[1]):  # noqa: B905
         if not np.allclose(own, callers, 0, 1e-4 * callers[0]):
             raise DatasetError(
                 "has another first sample here than in the script. Workers "

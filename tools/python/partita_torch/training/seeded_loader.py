@@ -1,0 +1,28 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Gives a script's own loop the batches of a run."""
+
+from typing import Any
+
+from torch.utils.data import DataLoader
+
+from ..errors import InputError
+from ..workers import loaders
+from .wrappers import inner_data
+
+
+class SeededLoader(loaders.SeededLoader):
+    """A DataLoader with the order and the draws that it has in a run of Partita.
+
+    It takes any iterable of batches that `train` does. Iterate over this to
+    compare a run with a loop in PyTorch; each iteration is the next epoch.
+    Reading a batch reseeds the global generators.
+    """
+
+    def __init__(self, loader: Any, seed: int = 0) -> None:
+        if not isinstance(inner := inner_data(loader), DataLoader):
+            raise InputError(
+                f"SeededLoader has got a {type(loader).__name__}, expected a "
+                "DataLoader or an iterable of batches; SeededDataset takes a data set"
+            )
+        super().__init__(inner, seed)
