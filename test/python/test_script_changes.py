@@ -282,3 +282,26 @@ def test_what_a_run_cannot_follow_is_refused():
                 **options,
             )
     assert len(list(Path().glob("*.run/checkpoints/step-*"))) == 4
+
+
+@pytest.mark.full
+def test_tensors_beside_the_module_cost_a_launch_only_if_they_are_used(capsys):
+    class Trainer:
+        def __init__(self):
+            self.average, self.best = Layers(), torch.zeros(())
+            self.scale = torch.ones(4)
+
+        def step(self, module, batch):
+            return squared_error(module, (batch[0] * self.scale, batch[1]))
+
+        def end_epoch(self, module, metrics):
+            self.average.a.weight.data.lerp_(module.a.weight.data, 0.5)
+            self.best.add_(1)
+            self.scale.fill_(1 if metrics["step"] < 6 else 0)
+
+    module, trainer, data = Layers(), Trainer(), pairs()
+    options = dict(step=trainer.step, on_epoch_end=trainer.end_epoch, lr=1e-12)
+    result = train(module, data, epochs=3, rehearse=False, **options)
+    assert capsys.readouterr().out.count("changed ") == 1
+    expected = [trainer.step(module, x).item() for x in DataLoader(data, 4)]
+    assert losses_of(result)[6:] == pytest.approx(expected, rel=1e-5)

@@ -103,7 +103,7 @@ class ChangeLog:
         # Checkpoints have the trained tensors.
         tensors = {
             name: each.detach().clone()
-            for name, each in change.tensors.items()
+            for name, each in (change.tensors | change.constants).items()
             if not each.requires_grad
         }
         pickled = None

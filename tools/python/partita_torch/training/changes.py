@@ -85,10 +85,10 @@ def take_snapshots(export: Export) -> dict[str, Snapshot]:
 def tensors_of(export: Export, snapshot: Snapshot) -> Tensors:
     """Returns the state by its names, and the step's other tensors by their paths."""
     state = named_state(export.recipe.root)
-    known = set(state.values())
-    return {
-        n: x for n, x in snapshot.tensors().items() if x not in known
-    } | state
+    # The trace would have adopted a further module, if the step used it.
+    left_out = {*map(id, state.values()), *export.recipe.find_unowned()}
+    others = snapshot.tensors().items()
+    return {n: x for n, x in others if id(x) not in left_out} | state
 
 
 @dataclasses.dataclass
@@ -102,6 +102,8 @@ class Change:
     # These have new values, and `requires_grad` in the second.
     tensors: Tensors = dataclasses.field(default_factory=dict)
     flags: dict[str, bool] = dataclasses.field(default_factory=dict)
+    # These are no parameters or buffers, so that only the graph can have them.
+    constants: Tensors = dataclasses.field(default_factory=dict)
     is_of_data: bool = False
     is_of_optimizer: bool = False
     # This is true if the program has to be compiled again.
@@ -113,6 +115,10 @@ class Change:
         parts = self.tensors, self.flags, self.is_of_data, self.is_of_optimizer
         return any(parts) or self.is_of_model
 
+    @property
+    def needs_trace(self) -> bool:
+        return bool(self.constants or self.edits["step"])
+
     def extend(self, later: "Change") -> "Change":
         for kind, edits in later.edits.items():
             for place, (assigned, removed) in edits.items():
@@ -122,6 +128,7 @@ class Change:
                 self.edits[kind][place] = both
         self.tensors |= later.tensors
         self.flags |= later.flags
+        self.constants |= later.constants
         self.is_of_data |= later.is_of_data
         self.is_of_optimizer |= later.is_of_optimizer
         self.is_of_model |= later.is_of_model
@@ -133,6 +140,7 @@ class Change:
             dict.fromkeys(
                 [
                     *self.tensors,
+                    *self.constants,
                     *(f"{name}.requires_grad" for name in self.flags),
                     *paths["step"],
                     *(paths["data"] or ["dataset"] * self.is_of_data),
@@ -166,17 +174,19 @@ class Watch:
         self._export.recipe.follow_layers()
         edits = {x: each.edits() for x, each in self._snapshots.items()}
         edits["step"] = dict(self._without_modes(edits["step"]))
-        now = self._tensors | named_state(self._export.recipe.root)
+        state = named_state(self._export.recipe.root)
         self._check_parameters()
-        known = {name: now[name] for name in self._sums}
+        known = {n: state.get(n, x) for n, x in self._tensors.items()}
+        new = {n: x for n, x in known.items() if _checksum(x) != self._sums[n]}
         change = Change(
             edits,
-            {n: x for n, x in known.items() if _checksum(x) != self._sums[n]},
+            {name: each for name, each in new.items() if name in state},
             {
                 name: each.requires_grad
                 for name, each in known.items()
                 if each.requires_grad != self._flags[name]
             },
+            {name: each for name, each in new.items() if name not in state},
             self._sum_data() != self._data,
             self._sum_optimizer() != self._optimizer or bool(edits["schedule"]),
         )

@@ -44,8 +44,9 @@ class Inspection:
         export.load_weights(launch.model, folder)
         launch.shown_step, known = step, known_objects(export)
         change = self._call_back(folder, request)
+        _check_change(script, change, request["averaged"])
         if step == script.extent.last_step():
-            change.is_of_model |= bool(change.edits["step"])
+            change.is_of_model |= change.needs_trace
         elif change.names():
             self._follow(change, request["averaged"])
         if change.names():
@@ -102,9 +103,8 @@ class Inspection:
         """Prepares the next launch, if the change matters to the ranks."""
         old, preparation = self.launch.export, self.preparation
         script = old.script
-        _check_change(script, change, is_averaged)
         data = script.reopen_data() if change.is_of_data else old.data
-        if not (change.needs_pause or change.edits["step"]):
+        if not (change.needs_pause or change.needs_trace):
             return
         export = preparation.export(data)
         change.is_of_model |= export.graph != old.graph
