@@ -136,7 +136,9 @@ def test_changes_arrive_and_a_new_process_repeats_them(capsys):
         dict(ranks=2, pipeline=2, micro_batch=2),
         dict(ranks=2, servers=1, sync="parameter_server", save_frozen="off"),
         dict(grid="2:model", offload="optimizer"),
-        pytest.param(dict(hosts="localhost:2"), marks=pytest.mark.requires("mpi")),
+        pytest.param(
+            dict(hosts="localhost:2"), marks=pytest.mark.requires("mpi")
+        ),
     ],
     ids=str,
 )
@@ -268,6 +270,16 @@ def test_what_a_run_cannot_follow_is_refused():
     for callback, options, message in (
         (grow, {}, "added, removed or resized 'c."),
         (shrink, dict(ema=0.9), "'a.bias'.* sees an average"),
+        (
+            None,
+            dict(
+                on_step_end=shrink,
+                callback_every=3,
+                eval_data=data[:4],
+                early_stopping=2,
+            ),
+            "'a.bias' after the evaluation of step 3",
+        ),
         (lambda *_: data.pop(), {}, "length of the data"),
         (lambda *_: setattr(SWITCHES, "mirrors", True), {}, "SWITCHES.mirrors"),
     ):
@@ -281,7 +293,7 @@ def test_what_a_run_cannot_follow_is_refused():
                 rehearse=False,
                 **options,
             )
-    assert len(list(Path().glob("*.run/checkpoints/step-*"))) == 4
+    assert len(list(Path().glob("*.run/checkpoints/step-*"))) == 5
 
 
 @pytest.mark.full

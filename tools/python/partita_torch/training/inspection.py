@@ -8,6 +8,7 @@ script's objects as they are then.
 
 import dataclasses
 import functools
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -43,12 +44,15 @@ class Inspection:
             return {"pause": step == self._staged_step and bool(self.following)}
         export.load_weights(launch.model, folder)
         launch.shown_step, known = step, known_objects(export)
-        change = self._call_back(folder, request)
+        changes = self._call_back(folder, request)
+        change = functools.reduce(Change.extend, changes.values(), Change())
         _check_change(script, change, request["averaged"])
         if step == script.extent.last_step():
             change.is_of_model |= change.needs_trace
         elif change.names():
             self._follow(change, request["averaged"])
+            if "on_step_end" in changes and self.following:
+                self._check_order(step, changes["on_step_end"], change)
         if change.names():
             launch.log.add(step, change, known)
         if change.needs_pause:
@@ -78,26 +82,49 @@ class Inspection:
             )
         self.launch.log.commit_pause(self._staged_step)
 
-    def _call_back(self, folder: Path, request: dict[str, Any]) -> Change:
+    def _call_back(
+        self, folder: Path, request: dict[str, Any]
+    ) -> dict[str, Change]:
         launch, script = self.launch, self.launch.export.script
         objects, due, changes = (
             script.objects,
             script.callbacks.due(request),
-            [],
+            {},
         )
         if objects:
             objects.catch_up(folder, request, "on_step_end" in due)
         launch.note_state()
-        for callback in due.values():
+        for name, callback in due.items():
             watch = Watch(launch.export)
             try:
                 with script.placement.on_devices():
                     callback(script.wrapped, launch.metrics())
-                changes.append(watch.change())
+                changes[name] = watch.change()
             finally:
                 if objects and objects.end_epoch():
                     launch.note_state()
-        return functools.reduce(Change.extend, changes, Change())
+        return changes
+
+    def _check_order(self, step: int, early: Change, whole: Change) -> None:
+        """A run evaluates before `on_step_end`, and a loop may do so after it."""
+        script = self.launch.export.script
+        matters = early.tensors or (early.needs_trace and whole.is_of_model)
+        if not matters or self.launch.metrics().get("eval_after_step") != step:
+            return
+        fault = (
+            f"on_step_end has changed {spell(early.names())} after the "
+            f"evaluation of step {step}, which has not seen that"
+        )
+        choosers = {"best_metric", "early_stopping", "keep_best"}
+        steers = choosers & script.options.keys() or (
+            script.options.get("lr_schedule") == "plateau"
+        )
+        if steers and script.is_strict:
+            raise InputError(
+                f"{fault}, and which steers the run; make the change at another "
+                "step or in on_epoch_end, or pass strict=False"
+            )
+        warnings.warn(fault, stacklevel=1)
 
     def _follow(self, change: Change, is_averaged: bool) -> None:
         """Prepares the next launch, if the change matters to the ranks."""
