@@ -31,9 +31,10 @@ public:
   }
 
   void onStepEnd(StepResult &) override {
-    state.owesEvaluation =
-        isRegular(state.step) &&
-        (options.asksForMetrics || options.schedule.followsPlateaus());
+    // A signal may prevent an evaluation whose result somebody acts on.
+    state.owesEvaluation = isRegular(state.step) &&
+                           (options.asksForMetrics || options.showsState() ||
+                            options.schedule.followsPlateaus());
   }
 
   void onPause(const StepControl &due) override {

@@ -317,3 +317,19 @@ def test_tensors_beside_the_module_cost_a_launch_only_if_they_are_used(capsys):
     assert capsys.readouterr().out.count("changed ") == 1
     expected = [trainer.step(module, x).item() for x in DataLoader(data, 4)]
     assert losses_of(result)[6:] == pytest.approx(expected, rel=1e-5)
+
+
+@pytest.mark.full
+def test_a_callback_that_a_signal_has_put_off_sees_its_own_evaluation():
+    def note(_module, metrics):
+        seen.append((metrics["step"], metrics["eval_after_step"]))
+        if len(seen) == 1:
+            os.kill(os.getpid(), signal.SIGTERM)
+
+    # Each step ends an epoch, so the signal comes just before an evaluation.
+    module, data, seen = Layers(), pairs(4), []
+    options = dict(on_epoch_end=note, epochs=6, rehearse=False)
+    with pytest.raises(SystemExit):
+        train(module, data, "mse", data, **options)
+    train(module, data, "mse", data, **options)
+    assert set(seen) == {(step, step) for step in range(1, 7)}
