@@ -10,7 +10,7 @@ import random
 import re
 import types
 import warnings
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
@@ -174,7 +174,7 @@ class Watch:
         if not paths and not is_repeated:
             paths = _changes(self.start, once)
         if not paths:
-            _warn_of_logs(twice.values.keys() - once.values.keys())
+            _warn_of_logs(once, twice)
         paths = paths[:_MOST_NAMED]
         if not paths:
             return []
@@ -191,8 +191,13 @@ def _changes(before: Snapshot, after: Snapshot) -> list[str]:
     return [x for x in after.changes_since(before) if "_flat_weight" not in x]
 
 
-def _warn_of_logs(added: Iterable[str]) -> None:
-    """`added` has the entries that a further step has put into containers."""
+def _warn_of_logs(once: Snapshot, twice: Snapshot) -> None:
+    """Numbers that a step appends are a log, unlike a record of activations."""
+    added = (
+        path
+        for path, each in twice.values.items()
+        if path not in once.values and not getattr(each, "ndim", 0)
+    )
     for name in sorted({x.rpartition("[")[0] for x in added} - {""}):
         warnings.warn(
             f"the step adds to '{name}', which a compiled step does not; "
