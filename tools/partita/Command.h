@@ -58,7 +58,7 @@ struct Command : CommandLine {
   std::vector<std::pair<std::string, std::string>> givenOptions;
   /// The switches that a file has as false.
   Words switchedOff;
-  /// What the files have under the keys of $PARTITA_CALLER_KEYS.
+  /// These entries of the files have the keys in $PARTITA_CALLER_KEYS.
   std::vector<ConfigEntry> callersEntries;
   /// The options that a file with training data gives to all commands alike.
   Words optionsForTraining;

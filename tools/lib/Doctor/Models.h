@@ -34,7 +34,7 @@ std::string sequenceLayers();
 std::string expertLayers();
 /// A causal convolution, the gated delta rule and a scan without it.
 std::string linearAttentionLayers();
-/// What a user's step may have: CTC, a matching, an assumption and a tensor
+/// This model of a user's step has CTC, a matching, an assumption and a tensor
 /// that it writes.
 std::string stepLayers();
 
