@@ -6,6 +6,7 @@ partita_add_tool(partita
   Config.cpp
   ConfigReader.cpp
   Doctor.cpp
+  Explain.cpp
   Export.cpp
   FrozenReport.cpp
   GpuTarget.cpp

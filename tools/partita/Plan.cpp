@@ -1,4 +1,4 @@
-//===- Plan.cpp - partita plan and explain --------------------------------===//
+//===- Plan.cpp - partita plan --------------------------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -7,13 +7,11 @@
 
 #include "ModelCommand.h"
 #include "dialects/Dist/IR/DistDialect.h"
-#include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Partition/MicroBatches.h"
-#include "passes/Plan/Request/LayerSplits.h"
 #include "passes/Plan/Request/PlanWriter.h"
 #include "tools/lib/Sweep/OtherMachines.h"
+#include "tools/lib/Sweep/PlanFile.h"
 #include "tools/lib/Sweep/WaitingAdvice.h"
-#include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
 
@@ -21,10 +19,21 @@ namespace partita::driver {
 
 namespace {
 
-/// A subcommand that resolves a plan and prints tables about it.
 struct PlanCommand : ModelCommand {
-  PlanCommand(const char *name, const char *usage, const char *summary)
-      : ModelCommand(name, usage, summary) {
+  PlanCommand()
+      : ModelCommand(
+            "plan",
+            "MODEL.onnx [--machine FILE] [--ranks N] [options]\n       partita "
+            "plan "
+            "--diff A.json B.json",
+            "Shows the plan that partita compile builds from the same options: "
+            "the "
+            "grid, the sharding of every layer and the sync method of every "
+            "gradient, with its simulated step. Unless a grid, split, sync "
+            "method or "
+            "plan file is given, it is the fastest that a search finds; "
+            "--search on "
+            "searches within those.") {
     addModelOptions();
     addTargetOptions();
     heading("Output");
@@ -67,44 +76,31 @@ int PlanCommand::resolve() {
   };
   if (failed(resolved))
     return refuse();
-  found = std::move(resolved->found);
   const plan::Plan &plan = resolved->plan;
-  // The search leaves the methods inside a replica to the passes, so there
-  // --zero acts as a rule does.
-  bool hasRules = !found || found->result.chosen.given ||
-                  !plan.splitRules.empty() || !plan.syncRules.empty() ||
-                  (plan.gossip && plan.flags.zero);
-  if (!hasRules)
-    written = found->result.chosen.plan();
+  found = resolved->found;
 
   // The passes say what is wrong with a plan of the user's, as they do for
   // compile. They also turn its rules into splits, count its micro-batches, and
   // find its device budgets.
-  if (hasRules || plan.offloads() || !pipeline.microBatch.empty() ||
-      !pipeline.planFile.empty() ||
+  if (sweep::hasRulesToApply(*resolved) || plan.offloads() ||
+      !pipeline.microBatch.empty() || !pipeline.planFile.empty() ||
       (*trained)->hasAttr(dist::kMicroBatchAttr)) {
     PipelineOptions applied = pipeline;
     applied.usePlan(plan);
     OwningOpRef<ModuleOp> module(trained->clone());
     if (failed(runPhase(*module, Phase::plan, applied)))
       return kFailure;
-    written.deviceBudgets = dist::PlanSettings::of(*module).deviceBudgets;
-    if (hasRules) {
-      written = plan::planOf(*module);
-      // The stage would also shard frozen weights that a sync rule has spared.
-      if (plan.syncRules.empty())
-        written.zero = plan.zero;
-    }
+    written = sweep::planFileOf(*resolved, *module);
     bool isInDoubt = !found || !found->result.chosen.scheduledSeconds;
     if (failed(runPhases(*module, isInDoubt ? Phase::schedule : Phase::spmd,
                          applied)))
       return refuse();
     accumulation = describeAccumulation(*module);
+  } else {
+    written = sweep::planFileOf(*resolved, /*planned=*/nullptr);
   }
   if (!found)
     return fail(operands[0] + " has no training step to plan");
-  written.hasExactBuckets = plan.hasExactBuckets;
-  written.bucketBytes = plan.bucketBytes;
   return kSuccess;
 }
 
@@ -122,35 +118,10 @@ std::optional<plan::Plan> readPlan(const std::string &path) {
   return read;
 }
 
-/// The layers that a name of --layer means: those that match the pattern, else
-/// those of which it is a part between slashes, as PyTorch's 'fc6' is of
-/// '/fc6/Gemm'.
-std::vector<std::string> layersNamed(StringRef wanted,
-                                     llvm::ArrayRef<std::string> names) {
-  std::vector<std::string> exact, parts;
-  for (const std::string &name : names) {
-    if (nn::matchesPattern(wanted, name))
-      exact.push_back(name);
-    else if (llvm::any_of(llvm::split(name, '/'), [&](StringRef part) {
-               return nn::matchesPattern(wanted, part);
-             }))
-      parts.push_back(name);
-  }
-  return exact.empty() ? parts : exact;
-}
-
 } // namespace
 
 int runPlan(const Words &words) {
-  PlanCommand line(
-      "plan",
-      "MODEL.onnx [--machine FILE] [--ranks N] [options]\n       partita plan "
-      "--diff A.json B.json",
-      "Shows the plan that partita compile builds from the same options: the "
-      "grid, the sharding of every layer and the sync method of every "
-      "gradient, with its simulated step. Unless a grid, split, sync method or "
-      "plan file is given, it is the fastest that a search finds; --search on "
-      "searches within those.");
+  PlanCommand line;
   std::string output, html;
   bool isDiff = false;
   std::vector<sweep::WhatIf> whatIfs;
@@ -217,48 +188,6 @@ int runPlan(const Words &words) {
       page.sections.push_back(whatIfSection(whatIfs, chosen.seconds()));
     os << writeHtml(page);
   }));
-}
-
-int runExplain(const Words &words) {
-  PlanCommand line(
-      "explain", "MODEL.onnx --layer NODE [--machine FILE] [options]",
-      "Lists the ways to shard a layer on the grid of the best plan, and the "
-      "step time of each when the other layers are planned again.");
-  std::string layer;
-  line.text("--layer", "NODE",
-            "the ONNX node, a component of its name between slashes, or a "
-            "pattern with * and ?",
-            layer)
-      .common("the ONNX node, or a pattern with * and ?");
-  if (std::optional<int> code = line.parse(words))
-    return *code;
-  if (layer.empty() && line.operands.size() == 1)
-    return line.usageError("expected --layer NODE");
-  if (int code = line.resolve())
-    return code;
-
-  std::vector<std::string> names;
-  for (const planner::Anchor &anchor : line.found->graph->anchors)
-    if (!llvm::is_contained(names, anchor.layer))
-      names.push_back(anchor.layer);
-  std::vector<std::string> wanted = layersNamed(layer, names);
-  if (wanted.empty())
-    for (const std::string &name :
-         plan::layersMatching(plan::layersOf(*line.trained), layer))
-      if (llvm::is_contained(names, name))
-        wanted.push_back(name);
-  if (wanted.empty())
-    return fail("--layer " + plan::quoted(layer) +
-                ": no layer that decides about its split has this name; " +
-                nn::nearNames("layers", layer, names));
-  report::Printer out(llvm::outs(), line.csv);
-  llvm::interleave(
-      wanted,
-      [&](auto &name) { sweep::printAlternatives(out, *line.found, name); },
-      [&] { out.blankLine(); });
-  for (const std::string &text : line.accumulation)
-    printWrapped(out, text);
-  return kSuccess;
 }
 
 } // namespace partita::driver

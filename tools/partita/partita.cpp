@@ -49,7 +49,7 @@ int main(int argc, char **argv) {
   line.subcommand("plan", "find the best sharding for a cluster, with reasons",
                   runPlan);
   line.subcommand("explain",
-                  "list the other ways to shard a layer, and their cost",
+                  "say why a layer has its split, and what others would cost",
                   runExplain);
   line.subcommand("export", "put trained weights back into the ONNX model",
                   runExport);

@@ -2,14 +2,19 @@
 partita_add_library(PartitaSweep
   DeviceReport.cpp
   DeviceUse.cpp
+  Explainer.cpp
   KernelPrices.cpp
+  LayerCost.cpp
+  LayerReport.cpp
   OtherMachines.cpp
   PipelineReport.cpp
   PipelineUse.cpp
   PlanDiff.cpp
+  PlanFile.cpp
   PlanLayers.cpp
   PlanReport.cpp
   PlanTraffic.cpp
+  SplitEstimates.cpp
   StageReport.cpp
   StepReport.cpp
   StepSimulator.cpp

@@ -611,36 +611,6 @@ void printWarning(const std::string &text) {
   printWrapped(Printer(llvm::errs()), "partita: warning: " + text);
 }
 
-void printAlternatives(const Printer &out, const FoundPlan &found,
-                       const std::string &layer) {
-  const Candidate &chosen = found.result.chosen;
-  double step = chosen.estimate.seconds;
-  bool isSyncGiven =
-      llvm::any_of(chosen.estimate.layers, [&](const LayerEstimate &each) {
-        return each.layer == layer && each.isSyncGiven;
-      });
-  printWrapped(
-      out, formatv("{0} on {1}, {2:F3} ms per step simulated; for each split, "
-                   "the other layers are planned again",
-                   layer, gridOf(chosen), 1e3 * step));
-  Table table;
-  table.columns = {{"split"},
-                   {"sync"},
-                   numberColumn("step ms"),
-                   numberColumn("longer ms"),
-                   numberColumn("memory MB"),
-                   {""}};
-  for (const planner::Alternative &each :
-       alternativesOf(*found.graph, found.result, layer)) {
-    const char *remark = each.fits ? "" : "does not fit";
-    table.add(
-        {each.split, syncInProgram(chosen, each.sync, isSyncGiven),
-         millisecondsCell(each.seconds), millisecondsCell(each.seconds - step),
-         fixedCell(each.memory / 1e6, 2), each.isChosen ? "chosen" : remark});
-  }
-  printFitted(out, table, /*indent=*/0);
-}
-
 Report planReport(const std::string &model, const FoundPlan &found,
                   const Step &step) {
   ChosenPlan chosen(found, step.fits() ? &step : nullptr);

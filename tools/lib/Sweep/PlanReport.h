@@ -30,10 +30,6 @@ void printPlan(const report::Printer &out, const planner::FoundPlan &found,
                llvm::ArrayRef<std::string> accumulation);
 /// Prints a warning to stderr, as wide as the report at most, unless it is "".
 void printWarning(const std::string &text);
-/// The splits that a layer could have, and the step that each leads to.
-void printAlternatives(const report::Printer &out,
-                       const planner::FoundPlan &found,
-                       const std::string &layer);
 /// One line for each entry in which two plan files differ.
 void printDifferences(const report::Printer &out, const plan::Plan &before,
                       const plan::Plan &after);

@@ -46,22 +46,6 @@ auto stopwatch(StepSimulator::Timing &timing) {
   });
 }
 
-std::string gridText(ModuleOp module) {
-  std::string text;
-  if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
-    for (auto [i, axis, size] :
-         llvm::enumerate(grid.getAxes(), grid.getSizes())) {
-      text += (text.empty() ? "" : ", ") + axis.getValue().str() + " = " +
-              std::to_string(size);
-      if (grid.isRagged() && !grid.getOn()[i].empty())
-        text += formatv(" on [{0:$[, ]}]",
-                        llvm::iterator_range(grid.getOn()[i].asArrayRef()));
-    }
-  if (int64_t servers = dist::serversOf(module))
-    text += ", " + std::to_string(servers) + " servers";
-  return text;
-}
-
 /// "" or why some ranks would have no samples.
 std::string emptyShards(ModuleOp planned) {
   auto step = planned.lookupSymbol<func::FuncOp>("step");
@@ -175,6 +159,22 @@ std::string machineKey(const cost::Machine &machine) {
 }
 
 } // namespace
+
+std::string describeGrid(ModuleOp module) {
+  std::string text;
+  if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
+    for (auto [i, axis, size] :
+         llvm::enumerate(grid.getAxes(), grid.getSizes())) {
+      text += (text.empty() ? "" : ", ") + axis.getValue().str() + " = " +
+              std::to_string(size);
+      if (grid.isRagged() && !grid.getOn()[i].empty())
+        text += formatv(" on [{0:$[, ]}]",
+                        llvm::iterator_range(grid.getOn()[i].asArrayRef()));
+    }
+  if (int64_t servers = dist::serversOf(module))
+    text += ", " + std::to_string(servers) + " servers";
+  return text;
+}
 
 std::string describePlan(const planner::FoundPlan &found) {
   const planner::Candidate &chosen = found.result.chosen;
@@ -317,7 +317,7 @@ Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
     return step;
   auto watch = stopwatch(timings["simulate"]);
   step.ranks = cost::ranksOf(module);
-  step.grid = gridText(module);
+  step.grid = describeGrid(module);
   step.search = search;
   step.layers = layers;
   step.accumulation = describeAccumulation(module);

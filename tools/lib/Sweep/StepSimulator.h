@@ -161,6 +161,9 @@ private:
   DeviceUse searched;
 };
 
+/// Returns "pipe = 2, data = 4" or the like for a planned module.
+std::string describeGrid(mlir::ModuleOp module);
+
 /// "3.210 ms per step simulated on pc = 4, pr = 2, 1.80 times as fast as ...".
 std::string describePlan(const planner::FoundPlan &found);
 

@@ -1,0 +1,176 @@
+//===- Explain.cpp - partita explain --------------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "ModelCommand.h"
+#include "dialects/NN/IR/NamePatterns.h"
+#include "passes/Analysis/Cost/OpCost.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "tools/lib/Report/Wrapping.h"
+#include "tools/lib/Sweep/LayerReport.h"
+#include "tools/lib/Sweep/Sweep.h"
+#include "llvm/ADT/StringExtras.h"
+
+using namespace mlir;
+
+namespace partita::driver {
+
+namespace {
+
+/// Returns those of `names` that --layer means: the ones that match the
+/// pattern, else those of which it is a component between slashes, as PyTorch's
+/// 'fc6' is of '/fc6/Gemm', else those that read a parameter of that name.
+std::vector<std::string> layersNamed(StringRef wanted,
+                                     llvm::ArrayRef<std::string> names,
+                                     ModuleOp trained) {
+  auto matches = [&](StringRef name) {
+    return nn::matchesPattern(wanted, name);
+  };
+  std::set<std::string> readers =
+      plan::layersMatching(plan::layersOf(trained), wanted);
+  std::vector<std::string> exact, components, byParameter;
+  for (const std::string &name : names) {
+    if (matches(name))
+      exact.push_back(name);
+    else if (llvm::any_of(llvm::split(name, '/'), matches))
+      components.push_back(name);
+    else if (readers.count(name))
+      byParameter.push_back(name);
+  }
+  return !exact.empty()        ? exact
+         : !components.empty() ? components
+                               : byParameter;
+}
+
+struct ExplainCommand : ModelCommand {
+  ExplainCommand();
+
+  /// Each returns an exit code.
+  int chooseRanks();
+  int run();
+  void printHowToTry(const sweep::Explainer &explainer) const;
+
+  std::string layer;
+  bool csv = false;
+  frontend::Context context;
+};
+
+ExplainCommand::ExplainCommand()
+    : ModelCommand(
+          "explain", "MODEL.onnx --layer NODE [--machine FILE] [options]",
+          "Says why a layer has its split in the plan that partita simulate "
+          "takes from the same options. Simulates that plan and the nearest "
+          "rivals, in which only this layer's split differs, and shows the "
+          "computation, collectives and memory of each.") {
+  addModelOptions();
+  addTargetOptions();
+  heading("Output");
+  toggle("--csv", "print CSV, with remarks as # comments", csv);
+  text("--layer", "NODE",
+       "the ONNX node, a component of its name between slashes, or a pattern "
+       "with * and ?",
+       layer)
+      .common("the ONNX node, or a pattern with * and ?");
+}
+
+/// Fills the machine with ranks as partita simulate does.
+int ExplainCommand::chooseRanks() {
+  if (machines.empty() && frontend::isIrFile(operands[0]) &&
+      !readModel(context, operands[0], options).module)
+    return kFailure;
+  if (!matchProfiles(context))
+    return kFailure;
+  if (!options.pipeline.machine)
+    return kSuccess;
+  sweep::SweepPoint point(options);
+  if (!point.result.fits())
+    return usageError(point.result.reason);
+  options = point.options;
+  return kSuccess;
+}
+
+void ExplainCommand::printHowToTry(const sweep::Explainer &explainer) const {
+  const PipelineOptions &pipeline = options.pipeline;
+  // Only a search makes partita plan use all devices by itself.
+  bool needsRanks =
+      pipeline.ranksAreLimit &&
+      (!planner::wantsSearch(pipeline) || pipeline.extraRanks() > 0);
+  std::string text =
+      "to try a rival, run simulate or compile with the same options";
+  if (pipeline.allowsGossip || pipeline.allowsDiloco)
+    text += " but --allow,";
+  text += " and the flags after 'try'";
+  if (explainer.needsPlanFile())
+    text +=
+        "; first write the plan by partita plan, with the same options and " +
+        (needsRanks ? "--ranks " + std::to_string(pipeline.ranks) + " "
+                    : std::string()) +
+        "-o " + sweep::Explainer::kPlanFile;
+  report::Printer out(llvm::outs(), csv);
+  out.blankLine();
+  printWrapped(out, text);
+}
+
+int ExplainCommand::run() {
+  const std::string &path = operands[0];
+  OwningOpRef<ModuleOp> trained = lower(context, path, Phase::train);
+  if (!trained)
+    return kFailure;
+  if (Phase done = phaseOf(*trained); done != Phase::train)
+    return fail(
+        path + " has been through phase " + phaseName(done) +
+        ", expected a model or what --emit=import or --emit=train writes");
+  if (failed(nn::verifyFunctions(*trained)) ||
+      failed(cost::verifyCosts(*trained)))
+    return kFailure;
+
+  // A wrong name is reported before a search that may take a minute.
+  planner::StepGraph graph = planner::readStep(*trained, /*ties=*/false);
+  std::vector<std::string> names;
+  for (const planner::Anchor &anchor : graph.anchors)
+    if (!llvm::is_contained(names, anchor.layer))
+      names.push_back(anchor.layer);
+  std::vector<std::string> wanted = layersNamed(layer, names, *trained);
+  if (wanted.empty())
+    return fail("--layer " + plan::quoted(layer) +
+                ": no layer that decides about its split has this name; " +
+                nn::nearNames("layers", layer, names));
+
+  sweep::Explainer explainer(*trained, graph, options.pipeline);
+  if (failed(explainer.prepare())) {
+    if (isReserved)
+      llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
+    return kFailure;
+  }
+  report::Printer out(llvm::outs(), csv);
+  bool hasRivals = false;
+  llvm::interleave(
+      wanted,
+      [&](const std::string &name) {
+        sweep::LayerExplanation explanation = explainer.explain(name);
+        hasRivals |= explanation.splits.size() > 1;
+        printExplanation(out, explainer, explanation);
+      },
+      [&] { out.blankLine(); });
+  if (hasRivals)
+    printHowToTry(explainer);
+  return kSuccess;
+}
+
+} // namespace
+
+int runExplain(const Words &words) {
+  ExplainCommand line;
+  if (std::optional<int> code = line.parseWithModel(words))
+    return *code;
+  if (line.layer.empty())
+    return line.usageError("expected --layer NODE");
+  if (int code = line.chooseRanks())
+    return code;
+  return line.run();
+}
+
+} // namespace partita::driver
