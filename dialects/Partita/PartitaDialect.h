@@ -45,6 +45,8 @@ constexpr auto kGoodStepsAttr =
     PartitaDialect::GoodStepsAttrHelper::getNameStr();
 constexpr auto kSettingsAttr = PartitaDialect::SettingsAttrHelper::getNameStr();
 constexpr auto kRewritesAttr = PartitaDialect::RewritesAttrHelper::getNameStr();
+constexpr auto kKeptLayersAttr =
+    PartitaDialect::KeptLayersAttrHelper::getNameStr();
 constexpr auto kImageOptionsAttr =
     PartitaDialect::ImageOptionsAttrHelper::getNameStr();
 constexpr auto kSemanticsAttr =

@@ -50,7 +50,10 @@ def Partita_Dialect : DialectWith<"partita", [
       "their flags. A resumed run reports those that differ.">,
   Discardable<"rewrites", StringKind, "module",
       "The rewrites that have changed the form of the graph, separated by "
-      "commas. A plan fits one form only.">,
+      "commas. `defaults` says that no option has turned one off.">,
+  Discardable<"kept_layers", ListKind, "module",
+      "The layers that a rewrite must leave as they are, because a pin names "
+      "them. It is set only while that rewrite runs.">,
   Discardable<"image_options", StringKind, "module",
       "The flags with which the program prepares images by default.">,
   Discardable<"semantics", StringKind, "module",

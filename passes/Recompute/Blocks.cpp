@@ -100,21 +100,30 @@ static std::vector<LayerBlock> moduleBlocks(const ForwardPass &forward,
   return blocks;
 }
 
-/// One block for each matching scope of names like /layer1/conv1/Conv, and one
-/// for the nodes that match by their whole name.
+/// Returns one block for each matching module of the layers' names, and one for
+/// the layers that match by their whole name.
 static std::vector<LayerBlock> nodeBlocks(const ForwardPass &forward,
                                           StringRef pattern) {
-  std::map<std::string, LayerBlock> scopes;
-  for (const Layer &layer : forward.getLayers()) {
-    std::string node = spmd::locationName(layer.op->getLoc());
-    StringRef scope = scopeMatching(pattern, node, '/');
-    if (scope.empty() && !nn::matchesPattern(pattern, node))
-      continue;
-    LayerBlock &block = scopes[scope.str()];
-    block.layers.push_back(layer.op);
+  ArrayRef<Layer> layers = forward.getLayers();
+  std::vector<std::string> scopes(layers.size());
+  nn::Selection selected = nn::selectClosest(layers.size(), [&](size_t i) {
+    LayerName name = LayerName::of(layers[i].op->getLoc());
+    scopes[i] = scopeMatching(pattern, name.node, '/');
+    if (!scopes[i].empty())
+      return nn::Match::node;
+    nn::Match match = nn::matchLayer(pattern, name);
+    if (match == nn::Match::module)
+      scopes[i] =
+          scopeMatching(nn::pathOf(pattern), nn::pathOf(name.name) + ".", '.');
+    return match;
+  });
+  std::map<std::string, LayerBlock> found;
+  for (size_t i : selected.indices) {
+    LayerBlock &block = found[scopes[i]];
+    block.layers.push_back(layers[i].op);
     block.keepsOutputs = false;
   }
-  auto blocks = llvm::make_second_range(scopes);
+  auto blocks = llvm::make_second_range(found);
   return {blocks.begin(), blocks.end()};
 }
 

@@ -127,7 +127,7 @@ std::string nameOfLayer(RoutedMatmulOp layer) {
   auto read = layer.getW().getDefiningOp<ReadOp>();
   if (read && read.getVariable().contains('.'))
     return read.getVariable().rsplit('.').first.str();
-  return cast<NameLoc>(sublayerOf(layer, "")).getName().str();
+  return LayerName::of(layer.getLoc()).node.str();
 }
 
 struct BalanceExpertsPass

@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
+#include "dialects/Partita/LayerName.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Simplify/Rewrites.h"
 #include "passes/Train/Passes.h"
@@ -52,10 +53,7 @@ bool scalesPositions(Operation &op) {
 
 /// Returns the forward and backward operations of the nodes that stay in f32.
 DenseSet<Operation *> float32Operations(func::FuncOp step) {
-  auto nodeAt = [](Operation &op) {
-    auto node = op.getLoc()->findInstanceOf<NameLoc>();
-    return node ? node.getName().getValue() : StringRef();
-  };
+  auto nodeAt = [](Operation &op) { return LayerName::of(op.getLoc()).node; };
   llvm::StringSet<> nodes;
   if (auto listed =
           step->getParentOp()->getAttrOfType<ArrayAttr>(kFloat32NodesAttr))

@@ -18,13 +18,8 @@ InFlightDiagnostic emitRuleError(MLIRContext *context, StringRef flag,
   return emitError(UnknownLoc::get(context), flag + " '" + text + "': ");
 }
 
-static StringRef nodeOf(Operation *op) {
-  auto node = op->getLoc()->findInstanceOf<NameLoc>();
-  return node ? node.getName().getValue() : "";
-}
-
 Location sublayerOf(Operation *op, StringRef suffix) {
-  return NameLoc::get(StringAttr::get(op->getContext(), nodeOf(op) + suffix));
+  return LayerName::of(op->getLoc()).locate(op->getContext(), suffix);
 }
 
 SmallVector<StringRef> tiedNamesOf(VariableOp weight) {
@@ -72,9 +67,19 @@ SmallVector<OpOperand *> Parameters::usesOf(VariableOp weight) const {
 SmallVector<VariableOp> Parameters::select(StringRef flag,
                                            StringRef pattern) const {
   auto matches = [&](StringRef name) { return matchesPattern(pattern, name); };
+  auto layerOf = [](OpOperand *use) {
+    return LayerName::of(use->getOwner()->getLoc());
+  };
+  auto isReadByLayer = [&](Match match) {
+    return [&, match](VariableOp each) {
+      return llvm::any_of(usesOf(each), [&](OpOperand *use) {
+        return matchLayer(pattern, layerOf(use)) <= match;
+      });
+    };
+  };
   auto isReadInScope = [&](VariableOp each) {
     return llvm::any_of(usesOf(each), [&](OpOperand *use) {
-      auto [scope, node] = nodeOf(use->getOwner()).rsplit('/');
+      auto [scope, node] = layerOf(use).node.rsplit('/');
       return !node.empty() && matchesNameOrModule(pattern, scope);
     });
   };
@@ -92,12 +97,11 @@ SmallVector<VariableOp> Parameters::select(StringRef flag,
         });
       },
       [&](VariableOp each) { return llvm::any_of(namesOf(each), matches); },
-      [&](VariableOp each) {
-        return llvm::any_of(usesOf(each), [&](OpOperand *use) {
-          return matches(nodeOf(use->getOwner()));
-        });
-      },
-      isReadInScope};
+      isReadByLayer(Match::node),
+      isReadInScope,
+      isReadByLayer(Match::name),
+      isReadByLayer(Match::wildcard),
+      isReadByLayer(Match::module)};
   for (const auto *weights : {&parameters, &constants})
     for (const auto &fits : readings)
       if (auto found = llvm::make_filter_range(*weights, fits); !found.empty())

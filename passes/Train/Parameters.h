@@ -32,7 +32,7 @@ public:
 
   /// Those whose name matches. Only where there are none: those inside a
   /// matching PyTorch module, then by the other names of a tied tensor, by ONNX
-  /// initializer, and by node. Constants come after all parameters.
+  /// initializer, and by layer. Constants come after all parameters.
   /// Empty after an error.
   llvm::SmallVector<nn::VariableOp> select(llvm::StringRef flag,
                                            llvm::StringRef pattern) const;

@@ -100,8 +100,8 @@ class Recurrent(nn.Module):  # type: ignore[misc]
         # The inputs of all steps and three gradients; and the head.
         assert launches["matmul"] == 4 * cls.DIRECTIONS + 3, launches
         # Weights are read as they are stored, in PyTorch's order of the gates.
-        weights = re.findall(r"nn\.recurrent (%\w+),", train)
-        reads = set(re.findall(r"(%\w+) = nn\.read", train))
+        weights = re.findall(r"nn\.recurrent (%[\w.]+),", train)
+        reads = set(re.findall(r"(%[\w.]+) = nn\.read", train))
         assert len(weights) == cls.DIRECTIONS and reads >= set(weights), train
 
 

@@ -39,6 +39,7 @@ partita_add_library(PartitaNN
   RecurrentOps.cpp
   RemapOp.cpp
   RemapTable.cpp
+  ResultNames.cpp
   RowOps.cpp
   StepOps.cpp
   TensorBytes.cpp

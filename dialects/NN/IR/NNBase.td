@@ -14,6 +14,7 @@ include "NNDialect.td"
 include "NNInterfaces.td"
 include "mlir/Interfaces/InferTypeOpInterface.td"
 include "mlir/Interfaces/SideEffectInterfaces.td"
+include "mlir/IR/OpAsmInterface.td"
 include "mlir/IR/SymbolInterfaces.td"
 
 defvar PartitionableMethods = DeclareOpInterfaceMethods<NN_PartitionableOp>;
@@ -50,7 +51,19 @@ def NN_InferType : TraitList<[
 ]>;
 
 class NN_Op<string mnemonic, list<Trait> traits = []>
-    : Op<NN_Dialect, mnemonic, traits>;
+    : Op<NN_Dialect, mnemonic, !listconcat(traits, [
+        DeclareOpInterfaceMethods<OpAsmOpInterface, ["getAsmResultNames"]>])> {
+  // Printed values are named after their layers.
+  code resultNaming = [{
+    void $cppClass::getAsmResultNames(::mlir::OpAsmSetValueNameFn setName) {
+      ::partita::nn::nameResults(*this, setName, {}] #
+      !interleave(!foreach(i, !range(!size(results)),
+          "{getODSResults(" # i # "), \"" # !getdagname(results, i) # "\"}"),
+          ", ") # [{});
+    }
+  }];
+  let extraClassDefinition = resultNaming;
+}
 
 // A pure computation on tensors with an iteration space.
 class NN_TensorOp<string mnemonic, list<Trait> traits = []>
@@ -61,7 +74,7 @@ class NN_PointwiseOp<string mnemonic, list<Trait> traits = []>
     : NN_TensorOp<mnemonic, !listconcat([
         DeclareOpInterfaceMethods<NN_PointwiseOpInterface>,
         PartitionableMethods], traits)> {
-  let extraClassDefinition = [{
+  let extraClassDefinition = resultNaming # [{
     ::partita::nn::IterationSpace $cppClass::getIterationSpace() {
       return ::partita::nn::pointwiseSpace(getOperation());
     }

@@ -213,6 +213,16 @@ inline constexpr llvm::StringLiteral kGroupNormRewrite = "group-norms";
 /// The importer's resizes belong to the pass of this name.
 inline constexpr llvm::StringLiteral kRemapRewrite = "partita-remap-indices";
 
+/// A plan that lists this also gets the rewrites that are on by default, so
+/// that it fits an export that needs others.
+inline constexpr llvm::StringLiteral kDefaultRewrites = "defaults";
+
+/// Names the results of `op` for the printer, after its layer and its pass.
+/// `groups` has the results with the names that the operation gives them.
+void nameResults(
+    mlir::Operation *op, mlir::OpAsmSetValueNameFn setName,
+    llvm::ArrayRef<std::pair<mlir::ValueRange, llvm::StringRef>> groups);
+
 /// Adds `name` to the rewrites of `module`, unless they have it.
 void noteRewrite(mlir::ModuleOp module, llvm::StringRef name);
 

@@ -77,6 +77,51 @@ bool partita::nn::matchesNameOrModule(StringRef pattern, StringRef name) {
                     dotted(("." + name + ".").str()));
 }
 
+std::string partita::nn::pathOf(StringRef name) {
+  SmallVector<StringRef> path;
+  for (StringRef part : llvm::split(name.ltrim('/'), '/')) {
+    // TorchScript repeats the name of a list in those of its elements.
+    if (!path.empty() && part.starts_with(path.back().str() + "."))
+      path.pop_back();
+    path.push_back(part);
+  }
+  return llvm::join(path, ".");
+}
+
+partita::nn::Match partita::nn::matchLayer(StringRef pattern, LayerName layer,
+                                           ArrayRef<StringRef> parameters) {
+  if (matchesPattern(pattern, layer.node))
+    return Match::node;
+  std::string wanted = pathOf(pattern), path = pathOf(layer.name);
+  if (wanted == path)
+    return Match::name;
+  if (llvm::any_of(parameters, [&](StringRef name) {
+        return matchesPattern(pattern, name);
+      }))
+    return Match::parameter;
+  if (matchesAll(wanted, path))
+    return Match::wildcard;
+  auto liesInModule = [&](StringRef name) {
+    return matchesNameOrModule(wanted, name);
+  };
+  return liesInModule(path) || llvm::any_of(parameters, liesInModule)
+             ? Match::module
+             : Match::none;
+}
+
+partita::nn::Selection
+partita::nn::selectClosest(size_t count, function_ref<Match(size_t)> match) {
+  Selection closest;
+  for (size_t index = 0; index < count; ++index) {
+    Match found = match(index);
+    if (found < closest.match)
+      closest = {found, {}};
+    if (found == closest.match && found != Match::none)
+      closest.indices.push_back(index);
+  }
+  return closest;
+}
+
 bool partita::nn::isWildcard(StringRef pattern) {
   return pattern.find_first_of("*?") != StringRef::npos;
 }

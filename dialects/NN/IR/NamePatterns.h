@@ -12,6 +12,7 @@
 #ifndef PARTITA_DIALECTS_NN_IR_NAMEPATTERNS_H
 #define PARTITA_DIALECTS_NN_IR_NAMEPATTERNS_H
 
+#include "dialects/Partita/LayerName.h"
 #include "mlir/IR/Diagnostics.h"
 #include "llvm/ADT/ArrayRef.h"
 #include "llvm/ADT/StringRef.h"
@@ -26,6 +27,39 @@ bool matchesPattern(llvm::StringRef pattern, llvm::StringRef name);
 /// True if `pattern` matches `name`, or a module or scope that it lies in. Dots
 /// and slashes part the name.
 bool matchesNameOrModule(llvm::StringRef pattern, llvm::StringRef name);
+
+/// Spells a name as the path of a module: "layer1.0.fc.Gemm" for TorchScript's
+/// "/layer1/layer1.0/fc/Gemm", and "layers.0.add" for "layers.0/add".
+std::string pathOf(llvm::StringRef name);
+
+/// The ways in which a pattern can select a layer, the closest first.
+enum class Match {
+  /// It matches the name of the layer's ONNX node.
+  node,
+  /// It is the layer's name.
+  name,
+  /// It matches the name of a parameter that the layer reads.
+  parameter,
+  /// It matches the layer's name with wildcards.
+  wildcard,
+  /// It matches a module that the layer or such a parameter lies in.
+  module,
+  none
+};
+
+/// Returns the closest way in which `pattern` selects a layer.
+Match matchLayer(llvm::StringRef pattern, LayerName layer,
+                 llvm::ArrayRef<llvm::StringRef> parameters = {});
+
+/// What a pattern selects of some things, by their places among all.
+struct Selection {
+  Match match = Match::none;
+  llvm::SmallVector<size_t> indices;
+};
+
+/// Selects those of `count` things that a pattern matches most closely. So a
+/// layer's name means this layer alone, even if it is a part of other names.
+Selection selectClosest(size_t count, llvm::function_ref<Match(size_t)> match);
 
 /// Whether `pattern` has a '*' or '?'.
 bool isWildcard(llvm::StringRef pattern);

@@ -47,6 +47,7 @@ partita_add_library(PartitaNNImport
   Losses.cpp
   MapSamples.cpp
   ModuleState.cpp
+  ModulePaths.cpp
   Movement.cpp
   NeededOutputs.cpp
   NodeContext.cpp

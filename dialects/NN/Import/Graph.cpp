@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Graph.h"
+#include "dialects/NN/Import/ModulePaths.h"
 
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "llvm/ADT/STLExtras.h"
@@ -107,6 +108,7 @@ Graph::Graph(const ModelProto &model, Reporter &reporter)
       reporter.error("the function " + quote(key) + " is defined twice");
   }
   build(readOpsets(model.opset_import()), "");
+  nameLayers(nodes, *this);
 }
 
 Graph::Graph(const Graph &parent, const GraphNode &owner,
@@ -116,6 +118,8 @@ Graph::Graph(const Graph &parent, const GraphNode &owner,
   for (StringRef name : capturesOf(body))
     producers[name] = -1;
   build({{"", owner.opset}}, owner.name + "/");
+  for (GraphNode &node : nodes)
+    node.layer = owner.layer + node.name.substr(owner.name.size());
 }
 
 Graph Graph::restrictedTo(ArrayRef<const ValueInfoProto *> wanted) const {
@@ -278,6 +282,7 @@ void Graph::nameNodes(StringRef prefix) {
     while (taken.contains(node.name))
       node.name = name + "#" + std::to_string(++taken[name]);
     taken[node.name] = 1;
+    node.layer = node.name;
   }
 }
 

@@ -54,10 +54,13 @@ struct GraphNode {
   int64_t opset = 0;
   /// Its inputs, and what its subgraphs take from around them.
   std::vector<llvm::StringRef> reads;
+  /// The name of its layer; see ModulePaths.h.
+  std::string layer;
 
-  /// "node '/conv1/Conv' (Conv)".
+  /// Returns "node 'node_conv2d' (Conv) of layer 'conv1'".
   std::string describe() const {
-    return "node " + quote(name) + " (" + proto->op_type() + ")";
+    return "node " + quote(name) + " (" + proto->op_type() + ")" +
+           (layer.empty() || layer == name ? "" : " of layer " + quote(layer));
   }
 };
 

@@ -20,6 +20,7 @@
 #include "mlir/IR/OwningOpRef.h"
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -87,6 +88,8 @@ struct ImportOptions {
   bool remapIndices = true;
   /// A scatter that replaces every element is imported as its updates.
   bool foldOverwrites = true;
+  /// These nodes get none of the last three rewrites.
+  std::set<std::string> keptNodes;
 };
 
 /// Is listed among a module's rewrites if `foldOverwrites` has had an effect.
@@ -113,6 +116,8 @@ struct ImportReport {
   int64_t folded = 0;
   /// Names of the variables that will be trained, in order of first use.
   std::vector<std::string> parameters;
+  /// Has the name of the layer for each node that `keptNodes` could change.
+  std::map<std::string, std::string> rewrittenLayers;
   /// Empty if the export has recorded all roles.
   std::vector<RoleGroup> roles;
   /// What `partita-torch export` has exported the model for, as "causal-lm".

@@ -386,6 +386,7 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   finishFunction();
   if (reporter.failed())
     return nullptr;
+  report.rewrittenLayers = rewrittenLayers;
   listFloat32Nodes();
   demoteUntrained();
   lessons.mustRepeat = lessons.roles.decide(function.front(), variables);

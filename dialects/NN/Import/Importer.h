@@ -152,6 +152,8 @@ public:
   int64_t dropoutNodes = 0;
   /// Nodes other than Dropout that draw random numbers.
   std::set<std::string> randomNodes;
+  /// See ImportReport::rewrittenLayers.
+  std::map<std::string, std::string> rewrittenLayers;
   /// Nodes exported for inference, by operator, for one finding each.
   std::map<std::string, std::vector<std::string>> inferenceNodes;
   /// The results of Reshape nodes at a traced batch, by the nodes' names.

@@ -230,8 +230,8 @@ Expr IndexMap::reduce(ReduceKind kind, Expr updates) const {
 Expr IndexMap::replace(Expr x, Expr updates) const {
   // PyTorch writes this for an operation in place on a slice that takes all.
   if (NodeContext &c = x.context();
-      c.options.foldOverwrites && data.indexed.empty() &&
-      positions.tableShape() == data.tableShape()) {
+      data.indexed.empty() && positions.tableShape() == data.tableShape() &&
+      c.mayRewrite(c.options.foldOverwrites)) {
     c.noteRewrite(kOverwriteRewrite);
     return data.fromTable(positions.toTable(updates));
   }

@@ -181,8 +181,8 @@ LogicalResult buildScatterElements(NodeContext &c) {
     x = x.narrow(d, 0, size);
   }
   Expr index = Expr::input(c, 1);
-  if (reduction == "none" && index.dim(*axis) == 1 && c.options.remapIndices &&
-      x.dim(*axis) <= kVectorLimit) {
+  if (reduction == "none" && index.dim(*axis) == 1 &&
+      x.dim(*axis) <= kVectorLimit && c.mayRewrite(c.options.remapIndices)) {
     // A one-hot encoding is point-wise, and so keeps any split. The look-up
     // counts negative indices from the end, and reports those out of range.
     c.noteRewrite(kRemapRewrite);

@@ -28,7 +28,7 @@ static Value moveDimension(Importer &importer, const std::string &what,
   order.erase(order.begin() + from);
   order.insert(order.begin() + to, from);
   onnx::NodeProto none;
-  GraphNode node{&none, what, 0, {}};
+  GraphNode node{&none, what, 0, {}, what};
   NodeContext context(importer, node);
   return Expr(context, value).transpose(order).value();
 }

@@ -14,6 +14,7 @@
 
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/Importer.h"
+#include "dialects/Partita/LayerName.h"
 #include "llvm/ADT/STLExtras.h"
 
 using namespace llvm;
@@ -24,8 +25,15 @@ namespace partita::nn::importer {
 
 NodeContext::NodeContext(Importer &importer, const GraphNode &node)
     : builder(importer.builder),
-      loc(NameLoc::get(importer.builder.getStringAttr(node.name))), node(node),
-      options(importer.options), importer(importer) {}
+      loc(LayerName{node.layer, node.name}.locate(builder.getContext())),
+      node(node), options(importer.options), importer(importer) {}
+
+bool NodeContext::mayRewrite(bool isOn) const {
+  if (!isOn || options.keptNodes.count(node.name))
+    return false;
+  importer.rewrittenLayers.insert({node.name, node.layer});
+  return true;
+}
 
 //===----------------------------------------------------------------------===//
 // Inputs

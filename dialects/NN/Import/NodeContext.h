@@ -213,6 +213,8 @@ public:
         builder.getBlock()->getParent()->getParentOfType<mlir::ModuleOp>(),
         name);
   }
+  /// Returns whether the node gets a rewrite that an option has turned on.
+  bool mayRewrite(bool isOn) const;
   /// A rank-0 constant.
   mlir::Value scalar(mlir::Type elementType, double value);
   mlir::Value literal(const Constant &constant);

@@ -195,7 +195,7 @@ LogicalResult Recurrence::readActivations() {
 }
 
 bool Recurrence::isFusible() const {
-  if (!c.options.fuseRecurrent || clip > 0 || couplesGates ||
+  if (!c.mayRewrite(c.options.fuseRecurrent) || clip > 0 || couplesGates ||
       c.has(kPeepholes) || (isGru && !resetsLate) || !c.elementType(kX).isF32())
     return false;
   size_t each = activations.size() / directions;

@@ -258,8 +258,8 @@ LogicalResult build(NodeContext &c, const Method &method,
     Value picked;
     if (picks.size() == rows.size())
       picked = pick(c, y, change, picks);
-    bool isDense =
-        !c.options.remapIndices && change.from <= kMatrixLimit / change.to;
+    bool isDense = !c.mayRewrite(c.options.remapIndices) &&
+                   change.from <= kMatrixLimit / change.to;
     y = picked    ? picked
         : isDense ? multiply(c, y, change, rows)
                   : remap(c, y, change, rows);

@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/RestorePasses.h"
 #include "llvm/ADT/StringExtras.h"
@@ -30,17 +31,6 @@ bool isGenerated(StringRef name) {
 StringRef scopeOf(const NodeProto &node) {
   StringRef name = node.name();
   return name.starts_with("/") ? name.rsplit('/').first : "";
-}
-
-/// "layer1.0.fc" of the scope "/layer1/layer1.0/fc".
-std::string moduleOf(StringRef scope) {
-  SmallVector<StringRef> path;
-  for (StringRef part : split(scope.ltrim('/'), '/')) {
-    if (!path.empty() && part.starts_with(path.back().str() + "."))
-      path.pop_back();
-    path.push_back(part);
-  }
-  return join(path, ".");
 }
 
 class TorchScriptRestorer {
@@ -105,9 +95,9 @@ std::string TorchScriptRestorer::linearWeightName(const NodeProto &node,
     name = stem.str() + "weight";
   } else if (isLinear && !scope.empty()) {
     // The scope of a module's second call is numbered.
-    name = moduleOf(withoutNumber(scope)) + ".weight";
+    name = pathOf(withoutNumber(scope)) + ".weight";
     if (!isTransposeOf(editor.find(name)))
-      name = moduleOf(scope) + ".weight";
+      name = pathOf(scope) + ".weight";
   }
   for (const TensorProto *table : tables)
     if (isTransposeOf(table) && !editor.isSplat(tensor)) {
@@ -130,7 +120,7 @@ std::string TorchScriptRestorer::restoreUse(const NodeProto &node, int slot,
     editor.lose(kFoldedBatchNorm, node.name());
   if (scope.empty())
     return "";
-  std::string prefix = moduleOf(scope) + ".";
+  std::string prefix = pathOf(scope) + ".";
   if (isRecurrent(node) && slot >= 1 && slot <= 3 && tensor.dims_size() > 0 &&
       tensor.dims(0) <= 2) {
     constexpr const char *kKinds[] = {"weight_ih", "weight_hh", "bias_ih",

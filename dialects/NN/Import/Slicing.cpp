@@ -259,8 +259,9 @@ LogicalResult buildGather(NodeContext &c) {
   if (rows.empty() || type.getNumElements() == 0)
     return Expr::full(c, result, c.elementType(0), 0).setResult();
   // A matrix of indices is an unfold, whose windows nn.remap keeps sharded.
-  if (c.options.remapIndices && c.rank(1) == 2 && c.isFloat(0) &&
-      !c.inputValue(0)->tensor && !llvm::is_contained(c.shape(1), 1)) {
+  if (c.rank(1) == 2 && c.isFloat(0) && !c.inputValue(0)->tensor &&
+      !llvm::is_contained(c.shape(1), 1) &&
+      c.mayRewrite(c.options.remapIndices)) {
     c.noteRewrite(kRemapRewrite);
     return lookUp(c, *axis, result);
   }

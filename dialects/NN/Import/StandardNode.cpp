@@ -61,7 +61,7 @@ StandardNode &StandardNode::text(StringRef name, StringRef value) {
 Expr StandardNode::build() {
   if (c.hasFailed())
     return {};
-  GraphNode node{&proto, c.node.name, kNewestOpset, {}};
+  GraphNode node{&proto, c.node.name, kNewestOpset, {}, c.node.layer};
   NodeContext inner(c.getImporter(), node);
   const Operator &op = *findOperator(proto.op_type(), node.opset);
   if (!all_of(seq(op.minInputs), [&](unsigned i) { return inner.has(i); }))

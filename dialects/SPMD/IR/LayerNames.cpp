@@ -10,7 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/SPMD/IR/LayerNames.h"
-#include "mlir/IR/Location.h"
+#include "dialects/Partita/LayerName.h"
 #include "llvm/ADT/STLExtras.h"
 
 using namespace mlir;
@@ -51,18 +51,12 @@ std::string layerName(CommunicateOp call) {
                                                                         : name;
 }
 
-std::string locationName(Location loc) {
-  if (auto name = dyn_cast<NameLoc>(loc))
-    return name.getName().str();
-  if (auto fused = dyn_cast<FusedLoc>(loc)) {
-    // The consumer of a fused chain comes last and names it.
-    for (Location part : llvm::reverse(fused.getLocations()))
-      if (std::string name = locationName(part); !name.empty())
-        return name;
-  }
-  if (auto call = dyn_cast<CallSiteLoc>(loc))
-    return locationName(call.getCallee());
-  return "";
+std::string locationName(Location loc) { return LayerName::of(loc).name.str(); }
+
+void BufferOp::getAsmResultNames(OpAsmSetValueNameFn setName) {
+  // As in the nn dialect, only the values of an imported model have names.
+  if (isa<NameLoc>(getLoc()))
+    setName(getResult(), asValueName(getName()));
 }
 
 } // namespace partita::spmd

@@ -18,17 +18,18 @@
 
 namespace partita::spmd {
 
-/// The names of model nodes an operation stands for, outermost first.
+/// Returns the names of the layers that an operation stands for, outermost
+/// first.
 llvm::SmallVector<llvm::StringRef> nodeNames(mlir::Location loc);
 
-/// The nodes of a location as one name, or "".
+/// Returns the layers of a location as one name, or "".
 std::string layerName(mlir::Location loc);
 
 /// The layer that a call serves; "" for buckets, which serve several and name
 /// them in their label.
 std::string layerName(CommunicateOp call);
 
-/// The name of the last node of a location, or "".
+/// Returns the name of the last layer of a location, or "".
 std::string locationName(mlir::Location loc);
 
 } // namespace partita::spmd

@@ -12,7 +12,8 @@
 #ifndef PARTITA_DIALECTS_SPMD_IR_SPMDSCHEDULEDOPS_TD
 #define PARTITA_DIALECTS_SPMD_IR_SPMDSCHEDULEDOPS_TD
 
-def SPMD_BufferOp : SPMD_Op<"buffer", []> {
+def SPMD_BufferOp : SPMD_Op<"buffer", [
+    DeclareOpInterfaceMethods<OpAsmOpInterface, ["getAsmResultNames"]>]> {
   let summary = "a part of the arena at a fixed offset";
   let description = [{
     `purpose` tells input, variable, gradient, bucket, result and temporary

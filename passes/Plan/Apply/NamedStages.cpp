@@ -34,8 +34,8 @@ stagesByFirstLayers(const StepLayers &layers, ArrayRef<std::string> first) {
   std::vector<int64_t> stages(layers.size(), 0);
   int64_t previous = 0;
   for (auto [index, name] : llvm::enumerate(first)) {
-    int64_t layer = llvm::find(names, name) - names.begin();
-    if (layer == layers.size())
+    int64_t layer = layers.find(name);
+    if (layer < 0)
       return refuseNames(layers)
              << "\"first_layers\" of the plan: no stage can begin at '" << name
              << "'; " << nn::nearNames("layers", name, names);
@@ -65,11 +65,10 @@ rulesOfLayers(const StepLayers &layers, ArrayRef<dist::StageRule> rules) {
         if (int layer = layers.layerOf(op);
             layer >= 0 && layers.headOf(layer) == op)
           found[layer] = &rule;
-    for (int layer = 0; !isKnown && layer < layers.size(); ++layer)
-      if (layers.nameOf(layer) == rule.pattern) {
-        found[layer] = &rule;
-        isKnown = true;
-      }
+    if (int layer = isKnown ? -1 : layers.find(rule.pattern); layer >= 0) {
+      found[layer] = &rule;
+      isKnown = true;
+    }
     if (!isKnown)
       return nn::noteRemovedNodes(refuseNames(layers))
              << "--stage '" << rule.str()

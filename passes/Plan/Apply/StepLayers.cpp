@@ -7,6 +7,7 @@
 
 #include "passes/Plan/Apply/StepLayers.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/Partita/LayerName.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "llvm/ADT/SetVector.h"
 #include "llvm/ADT/StringMap.h"
@@ -105,6 +106,16 @@ void StepLayers::findHeads() {
     heads.push_back(op);
     names.push_back(name);
   }
+}
+
+int StepLayers::find(StringRef name) const {
+  for (int layer = 0; layer < size(); ++layer) {
+    LayerName own = LayerName::of(heads[layer]->getLoc());
+    StringRef number = StringRef(names[layer]).drop_front(own.name.size());
+    if (name == names[layer] || name == (own.node + number).str())
+      return layer;
+  }
+  return -1;
 }
 
 void StepLayers::reorder(ArrayRef<int> order) {

@@ -45,8 +45,11 @@ public:
   int size() const { return int(heads.size()); }
   /// The forward operation that a layer is formed around.
   mlir::Operation *headOf(int layer) const { return heads[layer]; }
-  /// That of its node, with "#2" and so on for further layers of that name.
+  /// Returns the name in the location of a layer's head, with "#2" and so on
+  /// for further layers of that name.
   const std::string &nameOf(int layer) const { return names[layer]; }
+  /// Returns the layer that has this name, or whose ONNX node has; else -1.
+  int find(llvm::StringRef name) const;
 
   /// Returns the layer of an operation of the step, or -1 if it needs no stage.
   int layerOf(mlir::Operation *op) const {

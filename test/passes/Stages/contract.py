@@ -37,7 +37,7 @@ def check(body: str, roles: dict[str, str]) -> tuple[dict, set]:
         mark = re.search(r"dist\.stage = (\d+)", rest)
         made = Value(mark and int(mark[1]), "nn.pass<backward>" in rest)
         made.variables = set(re.findall(r'^nn\.\w+ @"?([^", ]+)', rest))
-        for name in re.findall(r"%\w+", rest):
+        for name in re.findall(r"%[\w.]+", rest):
             used = values[name]
             if used.stage is None:
                 made.reads_input |= used.reads_input
@@ -59,7 +59,7 @@ def check(body: str, roles: dict[str, str]) -> tuple[dict, set]:
         else:
             for variable in weights:
                 users[variable].add(made.stage)
-        values.update(dict.fromkeys(re.findall(r"%\w+", results), made))
+        values.update(dict.fromkeys(re.findall(r"%[\w.]+", results), made))
     return users, crossing
 
 

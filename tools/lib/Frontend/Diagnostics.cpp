@@ -19,7 +19,7 @@ namespace partita::frontend {
 
 namespace {
 
-/// Where a diagnostic points: a file position, or the ONNX node.
+/// Where a diagnostic points: a file position, or a layer.
 std::string describe(Location loc) {
   if (auto file = dyn_cast<FileLineColLoc>(loc)) {
     std::string text = file.getFilename().str();
@@ -29,7 +29,9 @@ std::string describe(Location loc) {
     return text + ": ";
   }
   if (auto name = dyn_cast<NameLoc>(loc)) {
-    std::string inner = describe(name.getChildLoc());
+    // A nested name is that of the layer's ONNX node.
+    Location child = name.getChildLoc();
+    std::string inner = isa<NameLoc>(child) ? "" : describe(child);
     return inner + "'" + name.getName().str() + "': ";
   }
   if (auto tagged = dyn_cast<OpaqueLoc>(loc))

@@ -49,21 +49,10 @@ struct RankProgram {
   SmallVector<Operation *> actions;
 };
 
-/// Returns all layers that a location names.
-SmallVector<std::string, 2> layersAt(Location loc) {
-  SmallVector<std::string, 2> names;
-  if (auto fused = dyn_cast<FusedLoc>(loc))
-    for (Location each : fused.getLocations())
-      llvm::append_range(names, layersAt(each));
-  else if (std::string name = spmd::locationName(loc); !name.empty())
-    names.push_back(std::move(name));
-  return names;
-}
-
 bool computesLayer(const cost::SimSpan &span, Operation *op, StringRef layer) {
   return span.lane == cost::SimSpan::Lane::compute &&
          isa_and_nonnull<spmd::LaunchOp>(op) &&
-         llvm::is_contained(layersAt(op->getLoc()), layer);
+         llvm::is_contained(spmd::nodeNames(op->getLoc()), layer);
 }
 
 /// Returns the number of the bucket that a buffer is a view of.
@@ -178,9 +167,9 @@ void addLaunch(LayerCost &sum, spmd::LaunchOp launch, double seconds,
     sum.loss += seconds;
   else
     sum.backward += seconds;
-  for (const std::string &name : layersAt(launch.getLoc()))
+  for (StringRef name : spmd::nodeNames(launch.getLoc()))
     if (name != layer && !llvm::is_contained(sum.fusedWith, name))
-      sum.fusedWith.push_back(name);
+      sum.fusedWith.push_back(name.str());
 }
 
 } // namespace
@@ -259,9 +248,10 @@ LayerCost layerCostOf(const SimulatedProgram &program,
         return;
       made.isShared = bucket->second;
       addCollective(sum.collectives, made);
-    } else if (llvm::any_of(layersAt(call.getLoc()), [&](StringRef name) {
-                 return name == layer || parameters.contains(name);
-               })) {
+    } else if (llvm::any_of(spmd::nodeNames(call.getLoc()),
+                            [&](StringRef name) {
+                              return name == layer || parameters.contains(name);
+                            })) {
       addCollective(sum.collectives, made);
     } else if (action.traffic == cost::SimTraffic::activations) {
       made.layer = spmd::locationName(call.getLoc());

@@ -181,61 +181,6 @@ std::string describeParallelism(const StepGraph &graph,
 // Names
 //===----------------------------------------------------------------------===//
 
-namespace {
-
-/// torch.export calls its nodes node_linear_7 and the like. This names them
-/// after their weights instead, as --split and --layer can too.
-class LayerNames {
-public:
-  explicit LayerNames(const StepGraph &graph) : graph(graph) {
-    for (const auto *list : {&graph.parameters, &graph.frozen})
-      for (const planner::Parameter &each : *list)
-        if (each.value >= 0)
-          variables[graph.tensors[each.value].variable] = each.name;
-  }
-
-  std::string nameOf(const planner::Operation &operation) {
-    StringRef node = operation.layer;
-    if (!node.starts_with("node_"))
-      return node.str();
-    StringRef weight = weightOf(operation);
-    if (weight.empty())
-      return node.str();
-    // An adapter's name goes on after that of the weight which it adapts.
-    auto [owner, adapter] = weight.rsplit(".weight");
-    std::string module = (owner + adapter).str();
-    return module + (named.insert(module).second ? "" : " (tied)");
-  }
-
-private:
-  /// Looks through the casts, transposes and decodings of a weight.
-  StringRef weightOf(const planner::Operation &operation, int depth = 0) const {
-    constexpr int kDeepest = 6;
-    for (int operand : operation.operands) {
-      const planner::Tensor &tensor = graph.tensors[operand];
-      StringRef name = variables.lookup(tensor.variable);
-      if (name.empty() && tensor.producer >= 0 && tensor.batchDim < 0 &&
-          depth < kDeepest && isView(graph.operations[tensor.producer]))
-        name = weightOf(graph.operations[tensor.producer], depth + 1);
-      if (!name.empty())
-        return name;
-    }
-    return "";
-  }
-
-  bool isView(const planner::Operation &operation) const {
-    return operation.anchor < 0 &&
-           (operation.operands.size() == 1 ||
-            graph.signatures[operation.signature].decodes);
-  }
-
-  const StepGraph &graph;
-  llvm::DenseMap<int, StringRef> variables;
-  llvm::StringSet<> named;
-};
-
-} // namespace
-
 /// Splits a name into runs of digits and runs of other characters.
 static llvm::SmallVector<StringRef> runsOf(StringRef name) {
   llvm::SmallVector<StringRef> runs;
@@ -399,7 +344,6 @@ private:
 std::vector<LayerRow> foldLayers(const StepGraph &graph,
                                  ArrayRef<LayerEstimate> layers) {
   auto mains = mainOperationsOf(graph);
-  LayerNames names(graph);
   std::vector<LayerRow> rows;
   std::vector<size_t> keys;
   llvm::StringMap<size_t> numbers;
@@ -414,7 +358,7 @@ std::vector<LayerRow> foldLayers(const StepGraph &graph,
                layer);
       continue;
     }
-    LayerRow &row = rows.emplace_back(LayerRow{layer, names.nameOf(*main)});
+    LayerRow &row = rows.emplace_back(LayerRow{layer, layer.layer});
     row.label = row.name;
     // The first node of its kind has no number.
     std::string key =
