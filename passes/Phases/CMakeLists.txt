@@ -2,6 +2,7 @@ partita_add_passes(Phases
   Configure.cpp
   Inspection.cpp
   PhaseFlags.cpp
+  PinnedRewrites.cpp
   Pipelines.cpp
   Registration.cpp
   Settings.cpp

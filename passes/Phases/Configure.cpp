@@ -155,6 +155,8 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
                       DenseI64ArrayAttr::get(&getContext(), *microBatch));
     if (downcast)
       module->setAttr(dist::kDowncastAttr, UnitAttr::get(&getContext()));
+    if (defaultRewrites)
+      nn::noteRewrite(module, nn::kDefaultRewrites);
     for (StringRef setting : settings)
       nn::addSetting(module, setting.split('=').first,
                      setting.split('=').second);

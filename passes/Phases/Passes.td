@@ -40,6 +40,8 @@ def Configure : Pass<"partita-configure", "::mlir::ModuleOp"> {
                "samples per micro-step: one size, or one per batch shard">,
     Option<"downcast", "downcast", "bool", "false",
            "reduce buckets of gradients in bf16">,
+    Option<"defaultRewrites", "default-rewrites", "bool", "false",
+           "note in `partita.rewrites` that no rewrite is turned off">,
     ListOption<"settings", "settings", "std::string",
                "NAME=VALUE of each option that changes what is trained">
   ];

@@ -22,6 +22,7 @@
 #include "passes/Offload/Passes.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Phases/Passes.h"
+#include "passes/Phases/PinnedRewrites.h"
 #include "passes/Phases/Settings.h"
 #include "passes/Recompute/Passes.h"
 #include "passes/Schedule/Order/Passes.h"
@@ -62,40 +63,37 @@ const PhaseEntry &entryOf(Phase phase) {
 // Train
 //===----------------------------------------------------------------------===//
 
-/// Whether a --split rule names dimensions, which are those of the graph as it
-/// was exported.
-bool namesDimensions(const plan::SplitRule &rule) {
-  return !llvm::all_of(rule.items, [](const plan::SplitItem &item) {
-    return plan::isRole(item.what) &&
-           (item.sizes.empty() || item.what == nn::kExpertDim);
-  });
+/// Returns the plan file if it says which rewrites to make. One that Partita
+/// wrote before it had any says so by listing none.
+std::optional<plan::Plan> planWithRewrites(const PipelineOptions &options) {
+  std::optional<plan::Plan> file = options.givenPlan();
+  if (file && file->rewrites.empty() &&
+      llvm::all_of(file->layers, [](const plan::PlanLayer &layer) {
+        return layer.op.empty();
+      }))
+    return std::nullopt;
+  return file;
 }
 
-bool namesRoles(const plan::SplitRule &rule) {
-  return llvm::all_of(rule.items, [](const plan::SplitItem &item) {
-    return plan::isRole(item.what);
-  });
+bool allows(const std::optional<plan::Plan> &file, StringRef rewrite,
+            bool byDefault) {
+  if (!file)
+    return byDefault;
+  StringRef listed = file->rewrites;
+  return listed.contains(rewrite) ||
+         (byDefault && listed.contains(nn::kDefaultRewrites));
 }
 
-/// Adds a rewrite if the plan file lists it, or without a file by default.
-void addRewrite(OpPassManager &manager, const std::optional<plan::Plan> &file,
-                std::unique_ptr<Pass> pass, bool byDefault) {
-  if (file ? StringRef(file->rewrites).contains(pass->getArgument())
-           : byDefault)
-    manager.addPass(std::move(pass));
-}
-
-/// No real model fits without this rewrite, so only a rule that names a loop of
-/// the exported graph prevents it.
 void addRouting(OpPassManager &manager, const PipelineOptions &options) {
-  addRewrite(manager, options.givenPlan(), createRouteExperts(),
-             llvm::all_of(options.splits, namesRoles));
+  if (makesRewrite(options, createRouteExperts()->getArgument()))
+    addRewrites(manager, {[](bool) { return createRouteExperts(); }},
+                options.merged());
 }
 
 /// Ranks share a sample if the batch has fewer samples than this. It is 0 if
 /// the options ask for a domain split, so that they always do.
 int64_t ranksForSharing(const PipelineOptions &options, plan::GridStyle style) {
-  auto splitsDomain = [](const plan::SplitRule &rule) {
+  auto splitsDomain = [](const auto &rule) {
     return llvm::any_of(rule.items, [](const plan::SplitItem &item) {
       return StringRef(item.what).starts_with("domain");
     });
@@ -104,62 +102,62 @@ int64_t ranksForSharing(const PipelineOptions &options, plan::GridStyle style) {
       style == plan::GridStyle::domainAndBatch ||
       llvm::any_of(options.splits, splitsDomain))
     return 0;
+  // The dimensions of a plan are those of a graph whose rows are merged.
+  if (std::optional<plan::Plan> file = options.givenPlan())
+    return llvm::any_of(file->layers, splitsDomain) ? 0 : 1;
   return planner::wantsSearch(options) ? planner::ranksAskedFor(options) : 1;
 }
 
 /// Faults of the options are left to the plan phase, which reports them.
-void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
+void addLayerRewrites(OpPassManager &manager, const PipelineOptions &options) {
   plan::GridStyle style =
       llvm::expectedToOptional(plan::parseGrid(options.grid, /*ranks=*/0))
           .value_or(plan::GridText())
           .style;
-  bool mayRewrite = llvm::none_of(options.splits, namesDimensions);
   // The gradient of a split projection is no single matmul of two factors.
   bool splits =
-      mayRewrite &&
       (style == plan::GridStyle::model ||
        style == plan::GridStyle::modelAndBatch) &&
       llvm::all_of(options.syncs, [](const plan::SyncRule &rule) {
         return dist::definitionOf(rule.choice.method).reducesGradient();
       });
-  std::optional<plan::Plan> file = options.givenPlan();
-  auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
-    addRewrite(manager, file, std::move(pass), byDefault);
+  std::optional<plan::Plan> file = planWithRewrites(options);
+  std::vector<Rewrite> rewrites;
+  auto add = [&](auto create, bool byDefault = true) {
+    if (allows(file, create()->getArgument(), byDefault))
+      rewrites.push_back([create](bool) { return create(); });
   };
-  auto allows = [&](StringRef rewrite) {
-    return !file || StringRef(file->rewrites).contains(rewrite);
-  };
-  add(createFoldTransposes(), mayRewrite);
-  add(createTrimSpectra(), true);
-  add(createSplitProjections(), splits);
+  add([] { return createFoldTransposes(); });
+  add([] { return createTrimSpectra(); });
+  add([] { return createSplitProjections(); }, splits && !file);
   int64_t ranks = ranksForSharing(options, style);
   // A plan file lists the rewrites that were made for ranks that share a
   // sample.
   auto ranksFor = [&](StringRef rewrite) -> int64_t {
     return file ? !StringRef(file->rewrites).contains(rewrite) : ranks;
   };
-  // A --split rule could name one of the nodes that this removes.
-  add(createStandardizeLayers(), options.fuseLayers && options.splits.empty());
-  add(createUnmergeBatch({ranksFor(simplify::kUnmergedRows),
-                          allows(simplify::kUnmergedReductions)}),
-      mayRewrite);
+  add([] { return createStandardizeLayers(); }, options.fuseLayers);
+  UnmergeBatchOptions unmerge{
+      ranksFor(simplify::kUnmergedRows),
+      allows(file, simplify::kUnmergedReductions, true)};
+  add([=] { return createUnmergeBatch(unmerge); });
   // Before gradients are taken of what overflows.
-  manager.addPass(createStabilizeNumerics());
+  rewrites.push_back([](bool) { return createStabilizeNumerics(); });
   FuseLayersOptions layers;
-  std::vector<std::string> named;
-  for (const plan::SplitRule &rule : options.splits)
-    named.push_back(rule.pattern);
-  layers.keep = named;
-  layers.attentionTerms = allows(simplify::kAttentionTerms);
-  layers.groupNorms = allows(nn::kGroupNormRewrite);
-  add(createFuseLayers(layers, options.onLayerFound),
-      mayRewrite && options.fuseLayers);
-  // A --split rule could name one of the nodes that this removes.
-  add(createSinkHeadViews(), options.splits.empty());
-  add(createWindowsAsHeads({file ? 0 : ranks}), mayRewrite);
+  layers.attentionTerms = allows(file, simplify::kAttentionTerms, true);
+  layers.groupNorms = allows(file, nn::kGroupNormRewrite, true);
+  if (allows(file, createFuseLayers()->getArgument(), options.fuseLayers))
+    rewrites.push_back([layers, observer = options.onLayerFound](bool isTrial) {
+      return createFuseLayers(layers, isTrial ? LayerObserver() : observer);
+    });
+  add([] { return createSinkHeadViews(); });
+  add([sharing = file ? 0 : ranks] { return createWindowsAsHeads({sharing}); },
+      !file);
   // Last, since the patterns of layers are made of slices and concatenations.
-  if (remapsIndices(options))
-    manager.addPass(createRemapIndices({ranksFor(simplify::kIndexBuffers)}));
+  add([sharing = ranksFor(simplify::kIndexBuffers)] {
+    return createRemapIndices({sharing});
+  });
+  addRewrites(manager, std::move(rewrites), options.merged());
 }
 
 void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
@@ -193,7 +191,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
       llvm::any_of(options.groups,
                    [](StringRef rule) { return rule.contains("muon"); }))
     manager.addPass(createMarkHiddenMatrices());
-  addRewrites(manager, options);
+  addLayerRewrites(manager, options);
   // Three functions of one, so that each can differ.
   AppendLossOptions loss;
   loss.loss = options.loss;
@@ -346,6 +344,8 @@ void addConfigure(OpPassManager &manager, Phase phase,
   if (phase == Phase::train)
     settings = trainingSettings(options);
   configure.settings = settings;
+  configure.defaultRewrites = phase == Phase::train && options.fuseLayers &&
+                              makesRewrite(options, nn::kDefaultRewrites);
   manager.addPass(createConfigure(configure));
   if (phase == Phase::plan)
     manager.addPass(createPrepareAccumulation());
@@ -369,16 +369,9 @@ auto useThreads(MLIRContext *context, bool isWanted) {
 
 } // namespace
 
-bool partita::fusesRecurrentLayers(const PipelineOptions &options) {
-  if (std::optional<plan::Plan> file = options.givenPlan())
-    return StringRef(file->rewrites).contains(nn::kRecurrentRewrite);
-  return options.fuseLayers && llvm::none_of(options.splits, namesDimensions);
-}
-
-bool partita::remapsIndices(const PipelineOptions &options) {
-  if (std::optional<plan::Plan> file = options.givenPlan())
-    return StringRef(file->rewrites).contains(nn::kRemapRewrite);
-  return llvm::all_of(options.splits, namesRoles);
+bool partita::makesRewrite(const PipelineOptions &options, StringRef rewrite,
+                           bool byDefault) {
+  return allows(planWithRewrites(options), rewrite, byDefault);
 }
 
 StringRef partita::phaseName(Phase phase) { return entryOf(phase).name; }

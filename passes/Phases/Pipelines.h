@@ -174,13 +174,10 @@ void registerAllPartitaDialects(mlir::DialectRegistry &registry);
 /// All passes, and a pipeline `partita-<phase>-pipeline` for every phase.
 void registerAllPartitaPasses();
 
-/// Whether the plan and the flags are those of a graph whose recurrent layers
-/// the importer has fused.
-bool fusesRecurrentLayers(const PipelineOptions &options);
-
-/// Returns false if the plan file or a --split rule refers to the graph as it
-/// is before paddings, resizes and gathers become nn.remap.
-bool remapsIndices(const PipelineOptions &options);
+/// Returns whether a rewrite is made. A plan file may decide that, since its
+/// layers and dimensions are those of one form of the graph.
+bool makesRewrite(const PipelineOptions &options, llvm::StringRef rewrite,
+                  bool byDefault = true);
 
 } // namespace partita
 

@@ -118,7 +118,7 @@ public:
     return obstacle;
   }
 
-  Operation *rewrite() {
+  Fusion rewrite() {
     OpBuilder builder(last);
     Location loc = last.getLoc();
     auto operand = [&](Value value, bool isTransposed) {
@@ -171,9 +171,9 @@ public:
       attention.setRatioAttr(dropout.getRatioAttr());
       attention.setStreamAttr(dropout.getStreamAttr());
     }
-    last.replaceAllUsesWith(
-        reshaped(builder, loc, attention.getY(), shapeOf(last.getY())));
-    return attention;
+    return replaceLayer(
+        last, reshaped(builder, loc, attention.getY(), shapeOf(last.getY())),
+        attention);
   }
 
 private:
@@ -289,7 +289,7 @@ Fusion fuseAttention(SoftmaxOp softmax, StaticValues &values,
     return {};
   if (StringRef obstacle = pattern.matchRest(batches); !obstacle.empty())
     return {nullptr, obstacle};
-  return {pattern.rewrite()};
+  return pattern.rewrite();
 }
 
 } // namespace partita::simplify

@@ -5,6 +5,7 @@ partita_add_passes(Simplify
   DowncastDoubles.cpp
   FoldTransposes.cpp
   FuseLayers.cpp
+  KeptLayers.cpp
   NormFormula.cpp
   NormPattern.cpp
   RemapIndices.cpp

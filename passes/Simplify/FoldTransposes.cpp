@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 
@@ -32,7 +33,8 @@ struct FoldTransposesPass
     getOperation().walk([&](MatmulOp matmul) {
       auto transpose = matmul.getB().getDefiningOp<TransposeOp>();
       if (!transpose || !transpose.getPermutation().equals({1, 0}) ||
-          !transpose.getX().getDefiningOp<ReadOp>())
+          !transpose.getX().getDefiningOp<ReadOp>() ||
+          simplify::isKept(transpose))
         return;
       matmul.getBMutable().assign(transpose.getX());
       matmul.setTransposeB(!matmul.getTransposeB());

@@ -8,6 +8,7 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/LayerPatterns.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
@@ -29,10 +30,20 @@ struct FoundLayer {
   StringRef obstacle;
 };
 
-bool hasNode(func::FuncOp function, StringRef pattern) {
-  return llvm::any_of(function.getOps<PartitionableOp>(), [&](Operation *op) {
-    return matchesPattern(pattern, spmd::locationName(op->getLoc()));
+/// Returns the names of the layers that some of `patterns` select.
+SmallVector<Attribute> layersSelectedBy(ArrayRef<std::string> patterns,
+                                        func::FuncOp function) {
+  auto layers = llvm::map_to_vector(function.front(), [](Operation &op) {
+    return LayerName::of(op.getLoc());
   });
+  SmallVector<Attribute> names;
+  for (StringRef pattern : patterns)
+    for (size_t index : selectClosest(layers.size(), [&](size_t i) {
+                          return matchLayer(pattern, layers[i]);
+                        }).indices)
+      names.push_back(
+          StringAttr::get(function.getContext(), layers[index].name));
+  return names;
 }
 
 llvm::StringMap<size_t> countUsesOfVariables(func::FuncOp function) {
@@ -66,16 +77,15 @@ struct FuseLayersPass : partita::impl::FuseLayersBase<FuseLayersPass> {
     auto forward = module.lookupSymbol<func::FuncOp>("forward");
     if (!forward)
       return;
-    OwningOpRef<func::FuncOp> original =
-        keep.empty() ? nullptr : forward.clone();
+    if (!keep.empty())
+      module->setAttr(
+          kKeptLayersAttr,
+          ArrayAttr::get(&getContext(), layersSelectedBy(*keep, forward)));
     eraseDeadOperations(forward);
     llvm::StringMap<size_t> usesBefore = countUsesOfVariables(forward);
     std::vector<FoundLayer> layers = fuse(forward);
-    if (original && breaksPatterns(*original, forward, layers)) {
-      forward.getBody().takeBody(original->getBody());
-      for (FoundLayer &layer : layers)
-        layer.obstacle = "a --split rule names a node inside a fused layer";
-    }
+    if (!keep.empty())
+      module->removeAttr(kKeptLayersAttr);
     markFoldedBuffers(module, usesBefore, countUsesOfVariables(forward));
     if (llvm::any_of(layers,
                      [](auto &layer) { return layer.obstacle.empty(); }))
@@ -129,21 +139,16 @@ private:
           [](LinearAttentionOp op, auto &) { return simplify::Fusion{op}; });
     return layers;
   }
-
-  /// Whether a pattern of `keep` has lost its nodes, or names one that is now a
-  /// fused layer with other loops.
-  bool breaksPatterns(func::FuncOp before, func::FuncOp after,
-                      ArrayRef<FoundLayer> layers) const {
-    return llvm::any_of(keep, [&](const std::string &pattern) {
-      return (hasNode(before, pattern) && !hasNode(after, pattern)) ||
-             llvm::any_of(layers, [&](const FoundLayer &layer) {
-               return layer.obstacle.empty() && layer.node == pattern;
-             });
-    });
-  }
 };
 
 } // namespace
+
+simplify::Fusion simplify::replaceLayer(Value from, Value to,
+                                        Operation *fused) {
+  if (!replaceUnlessKept(from, to))
+    return {nullptr, "a --split rule or the plan names a part of it"};
+  return {fused};
+}
 
 std::unique_ptr<mlir::Pass>
 partita::createFuseLayers(const FuseLayersOptions &options,

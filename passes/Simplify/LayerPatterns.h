@@ -22,6 +22,10 @@ struct Fusion {
   llvm::StringRef obstacle = {};
 };
 
+/// Lets `fused`, whose result is `to`, take the place of `from`, unless that
+/// would remove a kept layer.
+Fusion replaceLayer(mlir::Value from, mlir::Value to, mlir::Operation *fused);
+
 /// `takesTerms` is the option `attention-terms` of partita-fuse-layers.
 Fusion fuseAttention(nn::SoftmaxOp softmax, StaticValues &values,
                      const nn::BatchFactors &batches, bool takesTerms);

@@ -127,9 +127,9 @@ Fusion fuseLayerNorm(SqrtOp deviation, StaticValues &values) {
   auto norm = builder.create<LayerNormOp>(loc, x.getType(), /*sum=*/Type(), x,
                                           /*branch=*/Value(), gamma, beta,
                                           APFloat(eps), rms);
-  y.replaceAllUsesWith(
-      transposed(builder, loc, norm.getY(), invertPermutationVector(order)));
-  return {norm};
+  return replaceLayer(
+      y, transposed(builder, loc, norm.getY(), invertPermutationVector(order)),
+      norm);
 }
 
 //===----------------------------------------------------------------------===//
@@ -224,8 +224,7 @@ Fusion fuseGroupNorm(SqrtOp deviation, StaticValues &values,
   auto norm = builder.create<GroupNormOp>(
       loc, y.getType(), reshaped(builder, loc, x, shapeOf(y)), gamma, beta,
       channels / shapeOf(x)[1], APFloat(found->eps));
-  y.replaceAllUsesWith(norm);
-  return {norm};
+  return replaceLayer(y, norm, norm);
 }
 
 } // namespace partita::simplify

@@ -110,12 +110,12 @@ def FuseLayers : Pass<"partita-fuse-layers", "::mlir::ModuleOp"> {
     becomes one nn.attention with the scale 0.25.
 
     Refuses: nothing. Left as they are: attention whose probabilities have other
-    readers; layer norms over several dimensions; trained angles; and
-    everything, if a pattern of `keep` would lose its nodes.
+    readers; layer norms over several dimensions; trained angles; and what
+    contains a layer of `keep` or of `partita.kept_layers`.
   }];
   let options = [
     ListOption<"keep", "keep", "std::string",
-               "patterns of nodes that splits refer to">,
+               "patterns of layers that stay as they are">,
     Option<"attentionTerms", "attention-terms", "bool", "true",
            "let attention take in more than scales and masks, and take masks "
            "apart; off for a plan whose `rewrites` do not name this">,

@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/RemapTable.h"
 #include "dialects/NN/IR/UnusedNorms.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 #include "passes/Simplify/StaticElements.h"
@@ -98,14 +99,15 @@ public:
         op.erase();
         continue;
       }
+      if (simplify::isKept(&op))
+        continue;
       builder.setInsertionPoint(&op);
       Value made = TypeSwitch<Operation *, Value>(&op)
                        .Case<ConcatOp, GatherOp, ScatterAddOp, ScatterReduceOp>(
                            [&](auto each) { return rewrite(each); })
                        .Default([](Operation *) { return Value(); });
-      if (!made)
+      if (!made || !simplify::replaceUnlessKept(op.getResult(0), made))
         continue;
-      op.getResult(0).replaceAllUsesWith(made);
       op.erase();
       changed = true;
     }

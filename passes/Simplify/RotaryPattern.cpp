@@ -96,8 +96,8 @@ public:
     auto rotary = builder.create<RotaryOp>(
         loc, x, cos, sin, interleaved ? builder.getUnitAttr() : UnitAttr(),
         /*transposed=*/UnitAttr(), /*offset=*/IntegerAttr());
-    y.replaceAllUsesWith(transposed(builder, loc, rotary.getY(), order));
-    return {rotary};
+    return replaceLayer(y, transposed(builder, loc, rotary.getY(), order),
+                        rotary);
   }
 
 private:

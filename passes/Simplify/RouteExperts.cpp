@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/Experts.h"
 #include "mlir/IR/ImplicitLocOpBuilder.h"
 #include "mlir/IR/PatternMatch.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 #include "llvm/ADT/TypeSwitch.h"
@@ -224,6 +225,12 @@ struct RouteExpertsPass : partita::impl::RouteExpertsBase<RouteExpertsPass> {
     // greedy driver would also fold, and so change models without experts.
     bool isChanged = false;
     module.walk([&](Operation *op) {
+      auto isOfKeptLayer = [](Value value) {
+        return value.getDefiningOp() && simplify::isKept(value.getDefiningOp());
+      };
+      if (llvm::any_of(op->getResults(), isOfKeptLayer) ||
+          llvm::any_of(op->getOperands(), isOfKeptLayer))
+        return;
       IRRewriter rewriter(op);
       isChanged |= succeeded(
           llvm::TypeSwitch<Operation *, LogicalResult>(op)

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/LayerPatterns.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
@@ -48,9 +49,14 @@ bool takeInUnrotatedFeatures(RotaryOp rotary) {
         sourceOfFeatures(part == rotary ? rotary.getX() : part, first));
     first += shapeOf(part).back();
   }
+  auto isKeptSlice = [&](Value part) {
+    return simplify::isKept(
+        (part == rotary ? rotary.getX() : part).getDefiningOp());
+  };
   Value heads = sources.front();
   if (!heads || !llvm::all_equal(sources) ||
-      heads.getType() != concat.getType())
+      heads.getType() != concat.getType() || simplify::isKept(concat) ||
+      llvm::any_of(concat.getInputs(), isKeptSlice))
     return false;
   rotary.getXMutable().assign(heads);
   rotary.setOffset(rotary.getOffset() + offset);
@@ -124,18 +130,18 @@ bool concatAssignedFeatures(TransposeOp heads) {
   }
   if (parts.empty() || end != shapeOf(heads).back())
     return false;
-  heads.replaceAllUsesWith(
-      OpBuilder(heads)
-          .create<ConcatOp>(heads.getLoc(), parts, /*axis=*/3)
-          .getY());
-  return true;
+  return simplify::replaceUnlessKept(
+      heads, OpBuilder(heads)
+                 .create<ConcatOp>(heads.getLoc(), parts, /*axis=*/3)
+                 .getY());
 }
 
 /// Moves a transpose of heads and positions from before `op` to behind it.
 bool sinkTranspose(Operation *op) {
   auto transpose = op->getOperand(0).getDefiningOp<TransposeOp>();
   if (!transpose || !transpose->hasOneUse() || op->getNumResults() != 1 ||
-      !transpose.getPermutation().equals({0, 2, 1, 3}))
+      !transpose.getPermutation().equals({0, 2, 1, 3}) ||
+      simplify::isKept(op) || simplify::isKept(transpose))
     return false;
   OpBuilder builder(op);
   if (isa<RotaryOp>(op))

@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 
@@ -217,7 +218,10 @@ struct SplitProjectionsPass
     std::vector<Projection> projections;
     if (auto forward = module.lookupSymbol<func::FuncOp>("forward"))
       for (auto matmul : forward.getOps<MatmulOp>())
-        if (std::optional<Projection> found = match(matmul))
+        if (std::optional<Projection> found = match(matmul);
+            found && !simplify::isKept(matmul) &&
+            llvm::none_of(found->chain, simplify::isKept) &&
+            llvm::none_of(found->slices, simplify::isKept))
           projections.push_back(std::move(*found));
     llvm::for_each(projections, split);
     if (!projections.empty())

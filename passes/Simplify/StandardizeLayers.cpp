@@ -8,6 +8,7 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Dialect/Utils/IndexingUtils.h"
 #include "mlir/IR/ImplicitLocOpBuilder.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/LayerPatterns.h"
 #include "passes/Simplify/NormFormula.h"
 #include "passes/Simplify/Passes.h"
@@ -153,6 +154,8 @@ struct StandardizeLayersPass
       changed |= standardize(function.front());
     if (changed)
       simplify::finishRewrite(module, getArgument());
+    else if (module->hasAttr(kKeptLayersAttr))
+      eraseDeadOperations(module);
   }
 
 private:
@@ -165,9 +168,8 @@ private:
 
     bool changed = false;
     auto replace = [&](Value from, Value to) {
-      if (!to)
+      if (!to || !simplify::replaceUnlessKept(from, to))
         return;
-      from.replaceAllUsesWith(to);
       data.insert(to);
       changed = true;
     };

@@ -13,6 +13,7 @@
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 #include "llvm/ADT/TypeSwitch.h"
@@ -154,7 +155,8 @@ struct UnmergeBatchPass : partita::impl::UnmergeBatchBase<UnmergeBatchPass> {
       int64_t sharing =
           function.getOps<RoutedMatmulOp>().empty() ? ranks.getValue() : 1;
       for (Operation &op : function.front())
-        if (std::optional<Factor> batch = batches.inLoopsOf(&op)) {
+        if (std::optional<Factor> batch = batches.inLoopsOf(&op);
+            batch && !simplify::isKept(&op)) {
           LoopExpansion expansion(&op, *batch);
           if (expansion.isWorthwhile(sharing)) {
             hasRows |= expansion.isOfRows();
@@ -177,8 +179,9 @@ struct UnmergeBatchPass : partita::impl::UnmergeBatchBase<UnmergeBatchPass> {
       expansion.apply();
     module.walk([](ReshapeOp op) {
       OpBuilder builder(op);
-      op.replaceAllUsesWith(simplify::reshaped(builder, op.getLoc(), op.getX(),
-                                               shapeOf(op.getY())));
+      simplify::replaceUnlessKept(op, simplify::reshaped(builder, op.getLoc(),
+                                                         op.getX(),
+                                                         shapeOf(op.getY())));
     });
     simplify::finishRewrite(module, getArgument());
   }

@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 
@@ -104,7 +105,8 @@ struct WindowsAsHeadsPass
       BatchFactors batches(function);
       for (auto attention : llvm::to_vector(function.getOps<AttentionOp>()))
         if (std::optional<Factor> batch = batches.of(attention.getY());
-            batch && (ranks == 0 || batch->size < ranks))
+            batch && (ranks == 0 || batch->size < ranks) &&
+            !simplify::isKept(attention))
           changed |= rewrite(attention, *batch);
     }
     if (changed)

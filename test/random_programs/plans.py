@@ -87,7 +87,7 @@ class Case:
         )
         self.options, self.machine = [], None
         self.cuda = (
-            dice.chance(0.5) and mode == "compile"
+            dice.chance(0.5) and mode in ("compile", "pins")
         ) or mode == "emulated"
         self.choose_training()
         getattr(self, "choose_" + self.kind)()

@@ -19,6 +19,8 @@ modes:
   emulated   trains CUDA programs on the emulation
   traced     fixes the file's batch at 1, and compares the predictions for a
              batch with those of onnxruntime for each sample
+  pins       gives printed splits back as pins, which must leave the schedule as
+             it is, and pins another split, which must be in the plan
 
 verdicts, of which those in capitals fail the run:
   ok         the program is right
@@ -38,6 +40,7 @@ import sys
 from pathlib import Path
 
 import torch
+from pin_trial import PinTrial
 from plans import Case, joined
 from random_network import Network
 from traced_trial import TracedTrial
@@ -47,6 +50,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "sweep"))
 from quick_build import toolchain_for
 
 TARGETS = {"quick": "cpu", "emulated": "cuda", "traced": "cpu"}
+TRIALS = {"traced": TracedTrial, "pins": PinTrial}
 
 
 def reason(verdict, seen):
@@ -98,7 +102,7 @@ def parse_arguments(words):
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     add = parser.add_argument
-    add("mode", choices=["compile", "optimized", *TARGETS])
+    add("mode", choices=["compile", "optimized", "pins", *TARGETS])
     add("seeds", type=seeds, help="A..B with both ends, or a list with commas")
     add("workdir", type=Path, help="keeps the files of each seed that fails")
     add("--large", action="store_true", help="add a tensor of 36 MB")
@@ -120,7 +124,7 @@ def main(words):
         folder = workdir / str(seed)
 
         def judge(case=case, folder=folder):
-            kind = TracedTrial if arguments.mode == "traced" else Trial
+            kind = TRIALS.get(arguments.mode, Trial)
             return kind(case, folder, arguments, toolchain).judge()
 
         verdict, seen = judge()

@@ -20,29 +20,17 @@ namespace partita::driver {
 
 namespace {
 
-/// Returns those of `names` that --layer means: the ones that match the
-/// pattern, else those of which it is a component between slashes, as PyTorch's
-/// 'fc6' is of '/fc6/Gemm', else those that read a parameter of that name.
-std::vector<std::string> layersNamed(StringRef wanted,
+/// Returns those of `names` that `pattern` selects.
+std::vector<std::string> layersNamed(StringRef pattern,
                                      llvm::ArrayRef<std::string> names,
                                      ModuleOp trained) {
-  auto matches = [&](StringRef name) {
-    return nn::matchesPattern(wanted, name);
-  };
-  std::set<std::string> readers =
-      plan::layersMatching(plan::layersOf(trained), wanted);
-  std::vector<std::string> exact, components, byParameter;
-  for (const std::string &name : names) {
-    if (matches(name))
-      exact.push_back(name);
-    else if (llvm::any_of(llvm::split(name, '/'), matches))
-      components.push_back(name);
-    else if (readers.count(name))
-      byParameter.push_back(name);
-  }
-  return !exact.empty()        ? exact
-         : !components.empty() ? components
-                               : byParameter;
+  plan::Layers layers = plan::layersOf(trained);
+  layers.remove_if(
+      [&](const auto &each) { return !llvm::is_contained(names, each.first); });
+  std::vector<std::string> selected;
+  for (size_t index : plan::selectLayers(layers, pattern).indices)
+    selected.push_back((layers.begin() + index)->first);
+  return selected;
 }
 
 struct ExplainCommand : ModelCommand {
@@ -60,7 +48,7 @@ struct ExplainCommand : ModelCommand {
 
 ExplainCommand::ExplainCommand()
     : ModelCommand(
-          "explain", "MODEL.onnx --layer NODE [--machine FILE] [options]",
+          "explain", "MODEL.onnx --layer NAME [--machine FILE] [options]",
           "Says why a layer has its split in the plan that partita simulate "
           "takes from the same options. Simulates that plan and the nearest "
           "rivals, in which only this layer's split differs, and shows the "
@@ -69,11 +57,10 @@ ExplainCommand::ExplainCommand()
   addTargetOptions();
   heading("Output");
   toggle("--csv", "print CSV, with remarks as # comments", csv);
-  text("--layer", "NODE",
-       "the ONNX node, a component of its name between slashes, or a pattern "
-       "with * and ?",
+  text("--layer", "NAME",
+       "a layer, or its module, parameter or ONNX node; * and ? are wildcards",
        layer)
-      .common("the ONNX node, or a pattern with * and ?");
+      .common("a layer or module, or a pattern with * and ?");
 }
 
 /// Fills the machine with ranks as partita simulate does.
@@ -167,7 +154,7 @@ int runExplain(const Words &words) {
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   if (line.layer.empty())
-    return line.usageError("expected --layer NODE");
+    return line.usageError("expected --layer NAME");
   if (int code = line.chooseRanks())
     return code;
   return line.run();

@@ -31,21 +31,17 @@ constexpr double kNotableShare = 0.1;
 
 /// Returns "" if the options leave fusion on.
 std::string adviceOnOptions(const PipelineOptions &options, StringRef rewrite) {
-  if (std::optional<plan::Plan> file = options.givenPlan())
-    return StringRef(file->rewrites).contains(rewrite)
-               ? ""
-               : "the plan was made for it as it is; plan again without --plan";
-  if (!options.fuseLayers)
-    return "--fuse-layers is off; leave that option out";
-  return fusesRecurrentLayers(options) ? ""
-                                       : "a --split rule names a dimension; "
-                                         "split by batch, model or domain";
+  if (makesRewrite(options, rewrite, options.fuseLayers))
+    return "";
+  return makesRewrite(options, rewrite)
+             ? "--fuse-layers is off; leave that option out"
+             : "the plan was made for it as it is; plan again without --plan";
 }
 
 std::string adviceOnAttention(StringRef obstacle,
                               const PipelineOptions &options) {
   if (obstacle.contains("--split"))
-    return obstacle.str() + "; name its projections instead";
+    return obstacle.str() + "; name the attention as partita plan prints it";
   if (obstacle.starts_with("the plan"))
     return obstacle.str() + "; plan again without --plan";
   if (std::string advice = adviceOnOptions(options, "partita-fuse-layers");

@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Puts what options and a plan file say onto the operations of the layers they
-// name. Three sources speak of a layer: the last --split option that matches
-// it, else the plan file, else the shorthand of --grid.
+// name. A layer gets the split of its pin, else that of the shorthand of
+// --grid.
 //
 //===----------------------------------------------------------------------===//
 
@@ -18,9 +18,8 @@
 #include "passes/Plan/Apply/DomainLoops.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Apply/TensorParallel.h"
-#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Request/Pins.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/Path.h"
 #include <deque>
 #include <numeric>
 #include <set>
@@ -38,16 +37,11 @@ namespace partita {
 
 namespace {
 
-/// What a --split option or an entry of the plan file says.
+/// What has become of a pin.
 struct Choice {
-  /// As the user knows it: "--split 'conv*=batch:pc'".
-  std::string source;
-  std::string pattern;
-  SplitItems items;
-  /// Of the source, for what is wrong with it alone.
+  const Pin &pin;
+  /// Faults of the pin alone are reported here.
   Location loc;
-  /// The pattern is the name of one node.
-  bool exact = false;
   /// Layers that it decides, and items that found a dimension in one of them.
   std::vector<const Layer *> layers = {};
   std::set<const SplitItem *> found = {};
@@ -57,8 +51,6 @@ struct Choice {
   bool failed = false;
   /// Items without a dimension have been reported with their layers.
   bool reported = false;
-  /// The layers that the pattern of an option matches.
-  std::set<std::string> matches = {};
 };
 
 /// The items of a grid shorthand for `op`; none for operations that follow.
@@ -94,55 +86,41 @@ SplitItems shorthandItems(GridStyle style, const GridText &grid, Operation *op,
 
 class Assignment {
 public:
-  Assignment(ModuleOp module, GridText grid)
-      : module(module), grid(std::move(grid)), layers(layersOf(module)) {
+  Assignment(ModuleOp module, const Plan &plan)
+      : module(module), plan(plan), grid(plan.grid), layers(layersOf(module)),
+        pins(plan, layers), isPlanned(module->hasAttr(dist::kGridAttr)) {
+    MLIRContext *context = module.getContext();
+    for (const Pin &pin : pins.all())
+      choices.push_back({pin, pin.entry
+                                  ? plan.locate(context, pin.entry->position)
+                                  : UnknownLoc::get(context)});
     for (const auto &[name, layer] : layers)
       names.push_back(name);
     for (auto function : module.getOps<func::FuncOp>())
       for (Operation *op : firstOfExpertLayers(function.front()))
         firstRouted.insert(op);
     if (llvm::is_contained({GridStyle::model, GridStyle::modelAndBatch},
-                           this->grid.style))
+                           grid.style))
       for (auto function : module.getOps<func::FuncOp>())
         for (const auto &loop : findTensorParallelLoops(function))
           modelLoops.insert(loop);
     if (llvm::is_contained({GridStyle::domain, GridStyle::domainAndBatch},
-                           this->grid.style))
+                           grid.style))
       for (auto function : module.getOps<func::FuncOp>())
         for (const auto &loop : findDomainLoops(function))
           domainLoops.insert(loop);
   }
 
-  void addRule(const SplitRule &rule) {
-    choices.push_back({"--split " + quoted(rule.text), rule.pattern, rule.items,
-                       UnknownLoc::get(module.getContext()),
-                       !isWildcard(rule.pattern)});
-    choices.back().matches = layersMatching(layers, rule.pattern);
-  }
-
-  void addPlan(const Plan &plan) {
-    for (const SplitRule &rule : plan.splitRules)
-      addRule(rule);
-    StringRef file = llvm::sys::path::filename(plan.file);
-    for (const PlanLayer &layer : plan.layers)
-      planChoices.insert(
-          {layer.name,
-           {file.str() + ":" + std::to_string(layer.position.line), layer.name,
-            layer.items, plan.locate(module.getContext(), layer.position),
-            /*exact=*/true}});
+  LogicalResult run(unsigned &count) {
     for (const PlanParameter &parameter : plan.parameters)
       checkParameter(parameter,
                      plan.locate(module.getContext(), parameter.position));
-  }
-
-  /// `shorthand` is what --grid says, for messages.
-  LogicalResult run(StringRef shorthand, unsigned &count) {
     checkChoices();
     for (const auto &[name, layer] : layers)
-      if (Choice *choice = choiceFor(name))
-        assign(layer, *choice);
+      if (const Pin *pin = pins.of(layer))
+        assign(layer, choices[pin - pins.all().begin()]);
       else
-        assignShorthand(layer, shorthand);
+        assignShorthand(layer, plan.gridFlag);
     for (const Choice &choice : choices)
       checkUse(choice);
     if (anyError)
@@ -197,33 +175,40 @@ private:
 
   /// Axes and names, which need no layer to be wrong.
   void checkChoices() {
-    for (Choice &choice : choices) {
-      checkAxes(choice);
-      if (choice.matches.empty())
-        reportUnknownNode(choice, choice.source + ": no node matches ");
-    }
-    for (auto &[name, choice] : planChoices) {
-      checkAxes(choice);
-      if (!layers.count(name))
-        reportUnknownNode(choice, "there is no node ");
-    }
+    for (bool isRule : {true, false})
+      for (Choice &choice : choices) {
+        if (bool(choice.pin.rule) != isRule)
+          continue;
+        checkAxes(choice);
+        if (choice.pin.layers.empty())
+          reportUnknownNode(choice,
+                            isRule ? choice.pin.source + ": no node matches "
+                                   : "there is no node ");
+      }
+    if (ArrayRef<const PlanLayer *> aside = pins.setAside(); !aside.empty())
+      emitWarning(plan.locate(module.getContext(), aside.front()->position))
+          << "the plan seems to be for another export of the model, so "
+          << aside.size() << " of its minor layers, such as "
+          << quoted(aside.front()->name)
+          << ", are left out; all matmuls, convolutions and attentions keep "
+             "their splits";
   }
 
   void reportUnknownNode(const Choice &choice, const std::string &prefix) {
     anyError = true;
     InFlightDiagnostic diagnostic = emitError(choice.loc);
-    diagnostic << prefix + quoted(choice.pattern) + "; " +
-                      nearNames("nodes", choice.pattern, names);
+    diagnostic << prefix + quoted(choice.pin.pattern) + "; " +
+                      nearNames("nodes", choice.pin.pattern, names);
     if (!std::exchange(anyUnknownNode, true))
       noteRemovedNodes(std::move(diagnostic));
   }
 
   void checkAxes(Choice &choice) {
-    for (const SplitItem &item : choice.items)
+    for (const SplitItem &item : choice.pin.items)
       for (const std::string &axis : item.axes)
         if (sizeOf(axis) == 0) {
           choice.failed = true;
-          error(choice.loc, choice.source + ": there is no axis " +
+          error(choice.loc, choice.pin.source + ": there is no axis " +
                                 quoted(axis) + "; the grid has " +
                                 describeAxes(grid));
         }
@@ -267,14 +252,6 @@ private:
     return parts;
   }
 
-  Choice *choiceFor(StringRef name) {
-    for (Choice &choice : llvm::reverse(choices))
-      if (choice.matches.count(name.str()))
-        return &choice;
-    auto found = planChoices.find(name.str());
-    return found == planChoices.end() ? nullptr : &found->second;
-  }
-
   //===--------------------------------------------------------------------===//
   // Layers
   //===--------------------------------------------------------------------===//
@@ -285,30 +262,30 @@ private:
     choice.layers.push_back(&layer);
     SmallVector<const SplitItem *> unused;
     SmallVector<SmallVector<Cut>> cuts =
-        applySplit(layer, choice.items, unused);
-    SplitItems balanced = choice.items;
+        applySplit(layer, choice.pin.items, unused);
+    SplitItems balanced = choice.pin.items;
     std::deque<SplitItem> inRows;
-    if (!choice.exact)
+    if (!choice.pin.isExact)
       skipOpsWithoutSamples(layer, cuts);
     countRowsOfSamples(layer, cuts, inRows);
-    confineTables(layer, choice.items, balanced, cuts);
-    for (const SplitItem &item : choice.items)
+    confineTables(layer, choice.pin.items, balanced, cuts);
+    for (const SplitItem &item : choice.pin.items)
       if (!llvm::is_contained(unused, &item))
         choice.found.insert(&item);
-    bool nothing = unused.size() == choice.items.size();
+    bool nothing = unused.size() == choice.pin.items.size();
     // A wildcard may reach nodes that have a part of what it names only.
-    if (!choice.items.empty() && (choice.exact || nothing)) {
-      bool isRoles = llvm::all_of(choice.items, [](const SplitItem &item) {
+    if (!choice.pin.items.empty() && (choice.pin.isExact || nothing)) {
+      bool isRoles = llvm::all_of(choice.pin.items, [](const SplitItem &item) {
         return isRole(item.what);
       });
       bool isBatch =
-          choice.items.size() == 1 && choice.items[0].what == "batch";
+          choice.pin.items.size() == 1 && choice.pin.items[0].what == "batch";
       // Rules for a resize or a gather hold after it has become a follower.
       if (isRoles && llvm::any_of(layer.ops, [](const LayerOp &each) {
             return isa<RemapOp>(each.op);
           }))
         choice.found.insert(unused.begin(), unused.end());
-      else if (!choice.exact && isRoles &&
+      else if (!choice.pin.isExact && isRoles &&
                (isBatch || layer.follows() || layer.name == "loss"))
         choice.followers.push_back(layer.name);
       else
@@ -316,9 +293,19 @@ private:
           reportUnused(layer, choice, *item);
     }
     for (auto [op, list] : llvm::zip(layer.ops, cuts)) {
-      bool isWhole = choice.items.empty() && (!op.follows || layer.follows());
-      if (isWhole || (!list.empty() && isLegal(layer, op, list, choice.source)))
-        splits[op.op] = makeSplit(module.getContext(), op.space, list);
+      // Edited IR holds as it is written, unless a flag names the layer.
+      if (auto own = op.op->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
+          own && !isPlanned) {
+        if (choice.pin.entry || choice.pin.rule->isInIr)
+          splits[op.op] = own;
+        else
+          op.op->removeAttr(dist::kSplitAttr);
+      }
+      bool isWhole =
+          choice.pin.items.empty() && (!op.follows || layer.follows());
+      if (isWhole ||
+          (!list.empty() && isLegal(layer, op, list, choice.pin.source)))
+        splits.insert({op.op, makeSplit(module.getContext(), op.space, list)});
     }
   }
 
@@ -398,7 +385,7 @@ private:
   void reportUnused(const Layer &layer, Choice &choice, const SplitItem &item) {
     choice.reported = true;
     Operation *first = layer.ops.front().op;
-    std::string text = choice.source + ": ";
+    std::string text = choice.pin.source + ": ";
     if (layer.follows() && isRole(item.what))
       text += opName(first) + " is split as its operands are; to split it by "
                               "hand, name a dimension: ";
@@ -568,15 +555,15 @@ private:
   /// After all layers: items of a wildcard that no layer had a use for.
   void checkUse(const Choice &choice) {
     if (choice.failed || choice.reported || choice.layers.empty() ||
-        choice.exact)
+        choice.pin.isExact)
       return;
-    for (const SplitItem &item : choice.items) {
+    for (const SplitItem &item : choice.pin.items) {
       if (choice.found.count(&item))
         continue;
       const Layer &first = *choice.layers.front();
       bool allFollow = choice.followers.size() == choice.layers.size();
       error(choice.loc,
-            choice.source +
+            choice.pin.source +
                 ": no node that it matches has something to split "
                 "as " +
                 quoted(item.what) + "; " +
@@ -613,6 +600,8 @@ private:
     for (Operation &op : step.front()) {
       if (auto split = splits.find(&op); split != splits.end())
         gradients.note(&op, split->second);
+      else if (!isPlanned && op.hasAttr(dist::kSplitAttr))
+        continue;
       else if (dist::SplitAttr followed = gradients.find(&op)) {
         gradients.note(&op, followed);
         op.setAttr(dist::kSplitAttr, followed);
@@ -623,16 +612,18 @@ private:
   }
 
   ModuleOp module;
-  GridText grid;
+  const Plan &plan;
+  const GridText &grid;
   Layers layers;
+  Pins pins;
+  /// Otherwise the splits that the module has were written by the user.
+  bool isPlanned;
   std::vector<std::string> names;
   ModelLoops modelLoops;
   DomainLoops domainLoops;
   DenseSet<Operation *> firstRouted;
+  /// Has one for each pin.
   std::vector<Choice> choices;
-  /// By node name, in the order of the file.
-  llvm::MapVector<std::string, Choice, std::map<std::string, unsigned>>
-      planChoices;
   llvm::MapVector<Operation *, dist::SplitAttr> splits;
   std::set<std::pair<std::string, std::string>> said;
   bool anyError = false;
@@ -650,10 +641,8 @@ struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
     FailureOr<Plan> planned = given ? *given : parseOptions();
     if (failed(planned))
       return signalPassFailure();
-    Assignment assignment(module, planned->grid);
-    assignment.addPlan(*planned);
     unsigned count = 0;
-    if (failed(assignment.run(planned->gridFlag, count)))
+    if (failed(Assignment(module, *planned).run(count)))
       return signalPassFailure();
     numSplit += count;
   }

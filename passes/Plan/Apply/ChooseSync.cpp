@@ -18,7 +18,7 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/Updates.h"
 #include "passes/Plan/Apply/Passes.h"
-#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Request/Pins.h"
 #include "llvm/ADT/MapVector.h"
 #include "llvm/ADT/StringMap.h"
 
@@ -38,8 +38,6 @@ namespace {
 struct Parameter {
   nn::VariableOp variable;
   Operation *update = nullptr;
-  /// Nodes that read it.
-  SmallVector<std::string> nodes;
   /// Its name, and ONNX names of it that no other parameter has as its own.
   SmallVector<StringRef> names;
 };
@@ -66,16 +64,12 @@ public:
           if (it != parameters.end())
             it->second.update = &op;
         }
-        if (auto read = dyn_cast<nn::ReadOp>(op)) {
-          auto it = parameters.find(read.getVariable());
-          if (it != parameters.end())
-            noteNodes(it->second, read.getValue());
-        }
       }
   }
 
   void addRule(const SyncRule &rule) {
-    rules.push_back({"--sync " + quoted(rule.text), rule, false});
+    rules.push_back({"--sync " + quoted(rule.text), rule,
+                     parametersMatching(module, rule.pattern)});
     std::string why = definitionOf(rule.choice.method).whyIllegalIn(module);
     if (why.empty())
       return;
@@ -107,6 +101,7 @@ private:
   struct Rule {
     std::string source;
     SyncRule rule;
+    llvm::StringSet<> selected;
     /// Some parameter it matches has what it asks for.
     bool isUsed = false;
     bool matches = false;
@@ -114,30 +109,9 @@ private:
     std::vector<std::string> refusals = {};
   };
 
-  static void noteNodes(Parameter &parameter, Value value) {
-    for (Operation *user : value.getUsers()) {
-      // Gradients carry the names of their nodes, too.
-      if (!nn::isForward(user))
-        continue;
-      if (isa<nn::ReshapeOp, nn::TransposeOp>(user))
-        noteNodes(parameter, user->getResult(0));
-      std::string name = layerName(user->getLoc());
-      if (!name.empty() && !llvm::is_contained(parameter.nodes, name))
-        parameter.nodes.push_back(name);
-    }
-  }
-
   void error(Location loc, const std::string &text) {
     anyError = true;
     emitError(loc) << text;
-  }
-
-  static bool matches(const SyncRule &rule, const Parameter &parameter) {
-    auto fits = [&](StringRef name) {
-      return nn::matchesPattern(rule.pattern, name);
-    };
-    return llvm::any_of(parameter.names, fits) ||
-           llvm::any_of(parameter.nodes, fits);
   }
 
   /// Whether several ranks have nothing to combine: they hold different parts,
@@ -152,7 +126,7 @@ private:
   void choose(StringRef name, Parameter &parameter) {
     Rule *chosen = nullptr;
     for (Rule &rule : rules)
-      if (matches(rule.rule, parameter)) {
+      if (rule.selected.contains(name)) {
         rule.matches |=
             parameter.update || suitsFrozen(rule.rule.choice.method);
         chosen = &rule;

@@ -207,7 +207,7 @@ std::vector<SplitOption> GridProblem::freeOptions(const Anchor &anchor,
 
 void GridProblem::listOptions(const Constraints &constraints) {
   options.resize(graph.numDecisions);
-  // What is said of one of several tied layers is said of all.
+  // Layers are tied only if they are pinned alike.
   for (const Anchor &anchor : llvm::reverse(graph.anchors))
     if (auto it = constraints.splits.find(anchor.layer);
         it != constraints.splits.end())

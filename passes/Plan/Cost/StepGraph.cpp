@@ -66,7 +66,7 @@ public:
         trained.insert(nn::updatedVariable(&op));
   }
 
-  StepGraph read(bool ties) {
+  StepGraph read(bool ties, const llvm::StringMap<plan::SplitItems> &pinned) {
     graph.batch = nn::batchOf(step).value_or(0);
     for (BlockArgument argument : step.getArguments())
       add(argument);
@@ -78,7 +78,7 @@ public:
     findRoles();
     findParameters();
     findFrozen();
-    tie(ties);
+    tie(ties, pinned);
     plan::ModelLoops loops = plan::findTensorParallelLoops(step);
     plan::DomainLoops rows = plan::findDomainLoops(step);
     for (Anchor &anchor : graph.anchors) {
@@ -440,13 +440,19 @@ private:
 
   /// Colour refinement (Weisfeiler and Lehman, 1968) on the graph of anchors:
   /// those that look alike over a few steps are one decision.
-  void tie(bool ties) {
+  void tie(bool ties, const llvm::StringMap<plan::SplitItems> &pinned) {
     size_t count = graph.anchors.size();
     std::vector<uint64_t> colours(count);
-    for (auto [i, anchor] : llvm::enumerate(graph.anchors))
-      colours[i] =
-          ties ? uint64_t(graph.operations[anchor.operation].signature) + 1
-               : uint64_t(i) + 1;
+    // A pin is a part of the colour, so the neighbours of a pinned layer leave
+    // their classes too, and can adapt to it.
+    std::map<std::pair<int, std::string>, uint64_t> kinds;
+    for (auto [i, anchor] : llvm::enumerate(graph.anchors)) {
+      auto pin = pinned.find(anchor.layer);
+      std::pair kind(ties ? graph.operations[anchor.operation].signature
+                          : int(i),
+                     pin == pinned.end() ? "" : plan::printSplit(pin->second));
+      colours[i] = kinds.try_emplace(kind, kinds.size() + 1).first->second;
+    }
     std::vector<SmallVector<int>> after(count);
     for (auto [i, list] : llvm::enumerate(before))
       for (int other : list)
@@ -536,9 +542,10 @@ int64_t tokensOfSample(ModuleOp module) {
   return rows / std::max<int64_t>(nn::batchOf(step).value_or(1), 1);
 }
 
-StepGraph readStep(ModuleOp module, bool ties) {
+StepGraph readStep(ModuleOp module, bool ties,
+                   const llvm::StringMap<plan::SplitItems> &pinned) {
   auto step = module.lookupSymbol<func::FuncOp>("step");
-  StepGraph graph = step ? StepReader(step).read(ties) : StepGraph();
+  StepGraph graph = step ? StepReader(step).read(ties, pinned) : StepGraph();
   graph.sampleFlops = step ? cost::sampleFlopsOf(step) : 0;
   graph.rewrites = simplify::rewritesOf(module);
   graph.needsGradientNorm = dist::needsGradientNorm(module);

@@ -23,6 +23,7 @@
 #include "dialects/NN/IR/IterationSpace.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "passes/Analysis/Cost/OpCost.h"
+#include "passes/Plan/Request/SplitText.h"
 #include <memory>
 #include <string>
 #include <vector>
@@ -69,7 +70,6 @@ struct Operation {
   /// Operations of one kind, with equal attributes and types, have one
   /// signature.
   int signature = 0;
-  /// Name of the ONNX node.
   std::string layer;
   llvm::SmallVector<int, 4> operands;
   llvm::SmallVector<int, 2> results;
@@ -130,7 +130,6 @@ struct Parameter {
 
 struct Anchor {
   int operation = -1;
-  /// The ONNX node.
   std::string layer;
   /// Anchors with the same number are one decision: operations of the same
   /// kind, sizes and neighbourhood, as in repeated blocks.
@@ -193,9 +192,10 @@ bool isBorder(const nn::DimMap &map);
 /// Rows beyond its own that a rank reads of a dimension that is cut.
 int64_t haloRows(const nn::DimMap &map);
 
-/// Reads @step of a module that has been through the phase train. `ties`:
-/// whether repeated blocks are one decision.
-StepGraph readStep(mlir::ModuleOp module, bool ties = true);
+/// Reads @step of a module that has been through the phase train. With `ties`,
+/// repeated blocks are one decision, as far as they are `pinned` alike.
+StepGraph readStep(mlir::ModuleOp module, bool ties = true,
+                   const llvm::StringMap<plan::SplitItems> &pinned = {});
 
 /// Returns the most rows that a sample has in a matmul of @step with a matrix.
 int64_t tokensOfSample(mlir::ModuleOp module);

@@ -1,5 +1,6 @@
 partita_add_library(PartitaPlanRequest
   LayerSplits.cpp
+  Pins.cpp
   PlanRequest.cpp
   PlanFlags.cpp
   PlanReader.cpp

@@ -165,6 +165,18 @@ bool saysWhatIsThere(const Layer &layer, const SplitItems &items) {
   return true;
 }
 
+/// Returns the variable of which `value` is a view or a decoding, or "".
+StringRef variableBehind(Value value) {
+  while (isa_and_nonnull<ReshapeOp, TransposeOp, SliceOp, CastOp, DequantizeOp>(
+      value.getDefiningOp()))
+    value = value.getDefiningOp()->getOperand(0);
+  auto read = value.getDefiningOp<ReadOp>();
+  if (!read)
+    return "";
+  auto [weight, suffix] = read.getVariable().rsplit('.');
+  return suffix == kNf4Codes ? weight : read.getVariable();
+}
+
 } // namespace
 
 bool partita::plan::restoresSignal(Operation *op) {
@@ -205,9 +217,14 @@ Layers partita::plan::layersOf(ModuleOp module) {
         continue;
       Layer &layer = layers[name];
       layer.name = name;
+      layer.node = LayerName::of(op.getLoc()).node;
       layer.ops.push_back({&op, partitionable.getIterationSpace(), function,
                            followsOperands(&op)});
       if (LayerOp &added = layer.ops.back(); !added.follows) {
+        for (Value operand : op.getOperands())
+          if (StringRef read = variableBehind(operand);
+              !read.empty() && !llvm::is_contained(layer.parameters, read))
+            layer.parameters.push_back(read);
         added.batch = batches.inLoopsOf(&op);
         assignBatchRole(added.space, added.batch);
         if (!added.batch && isa<ScatterAddOp, ReduceOp>(op))
@@ -220,29 +237,11 @@ Layers partita::plan::layersOf(ModuleOp module) {
   return layers;
 }
 
-std::set<std::string> partita::plan::layersMatching(const Layers &layers,
-                                                    StringRef pattern) {
-  auto isMatchingRead = [&](Value value) {
-    while (
-        isa_and_nonnull<ReshapeOp, TransposeOp, SliceOp, CastOp, DequantizeOp>(
-            value.getDefiningOp()))
-      value = value.getDefiningOp()->getOperand(0);
-    auto read = value.getDefiningOp<ReadOp>();
-    if (!read)
-      return false;
-    auto [weight, suffix] = read.getVariable().rsplit('.');
-    return matchesPattern(pattern,
-                          suffix == kNf4Codes ? weight : read.getVariable());
-  };
-  std::set<std::string> byNode, byParameter;
-  for (const auto &[name, layer] : layers) {
-    if (matchesPattern(pattern, name))
-      byNode.insert(name);
-    for (const LayerOp &op : layer.ops)
-      if (!op.follows && llvm::any_of(op.op->getOperands(), isMatchingRead))
-        byParameter.insert(name);
-  }
-  return byNode.empty() ? byParameter : byNode;
+Selection partita::plan::selectLayers(const Layers &layers, StringRef pattern) {
+  return selectClosest(layers.size(), [&](size_t index) {
+    const Layer &layer = (layers.begin() + index)->second;
+    return matchLayer(pattern, {layer.name, layer.node}, layer.parameters);
+  });
 }
 
 void partita::plan::assignBatchRole(IterationSpace &space,

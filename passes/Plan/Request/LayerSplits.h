@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // A layer is what one ONNX node became: its forward operations in every
-// function, which carry the node's name. A split names dimensions or roles;
+// function, which carry its name. A split names dimensions or roles;
 // here it is decided which dimension of which operation that is.
 //
 //   Gemm "fc1"  ->  nn.matmul (m, n, k)  nn.add (d0, d1)
@@ -25,6 +25,7 @@
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/Request/SplitText.h"
@@ -34,8 +35,7 @@
 
 namespace partita::plan {
 
-/// The ONNX node that a location names, the innermost consumer of a fused one;
-/// "" where there is none.
+/// Returns the layer that a location names, or ""; see LayerName.
 std::string layerName(mlir::Location loc);
 
 /// Operations that take the split of their operands or users as it is.
@@ -60,22 +60,23 @@ struct LayerOp {
 struct Layer {
   std::string name;
   llvm::SmallVector<LayerOp, 4> ops;
+  /// The name of the ONNX node, and the variables that the layer computes with.
+  llvm::StringRef node;
+  llvm::SmallVector<llvm::StringRef, 2> parameters;
 
   /// Whether all its operations only follow.
   bool follows() const;
 };
 
-/// The layers of a module by node name, in program order. Operations on
+/// The layers of a module by name, in program order. Operations on
 /// constants alone belong to none: they are made in the parts that their users
 /// want.
 using Layers =
     llvm::MapVector<std::string, Layer, std::map<std::string, unsigned>>;
 Layers layersOf(mlir::ModuleOp module);
 
-/// The layers whose node name matches `pattern`; if there are none, those that
-/// read a parameter whose name does.
-std::set<std::string> layersMatching(const Layers &layers,
-                                     llvm::StringRef pattern);
+/// Selects the layers that `pattern` matches most closely.
+nn::Selection selectLayers(const Layers &layers, llvm::StringRef pattern);
 
 /// Gives the batch role to the loop that runs over samples. An operation takes
 /// its first loop for that, which in a sequence-first model it is not.

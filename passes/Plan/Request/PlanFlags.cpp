@@ -39,7 +39,7 @@ static void bindSharding(CommandLine &line, PlanRequest &options) {
             options.grid)
       .common("the device mesh, such as 4:batch (default: searched)");
   bindRules(line, "--split", "PATTERN=SPLIT",
-            "how to shard the layers whose ONNX node or parameter matches "
+            "how to shard the layers whose name, module or parameter matches "
             "PATTERN (with * and ?), for example "
             "'conv*=batch:pc,domain.h:pr' or 'fc*=model:pr,batch:pc'; may be "
             "repeated, later ones win; partita compile --help has the syntax",

@@ -486,11 +486,12 @@ private:
       fail(entry, "key 'split' is missing; expected a split such as "
                   "\"batch:pc\", or \"whole\"");
     std::optional<SplitItems> items;
+    std::string op;
     readKeys(entry,
-             {{"op", [&](auto &e) { string(e); }},
+             {{"op", [&](auto &e) { op = string(e).value_or(""); }},
               {"split", [&](auto &e) { items = parsed(e, parseSplit); }}});
     if (items)
-      plan.layers.push_back({entry.key.str(), *items, entry.position});
+      plan.layers.push_back({entry.key.str(), *items, entry.position, op});
   }
 
   void readParameter(const Entry &entry) {

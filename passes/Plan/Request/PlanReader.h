@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The plan file: JSON, keyed by ONNX node name. docs/reference/file-formats.md
+// The plan file: JSON, keyed by layer name. docs/reference/file-formats.md
 // has the keys, the spellings and the limits.
 //
 //===----------------------------------------------------------------------===//
@@ -30,6 +30,8 @@ struct PlanLayer {
   SplitItems items;
   /// Where the name stands.
   PlanPosition position;
+  /// The operation that the layer was when Partita wrote the entry, or "".
+  std::string op = {};
 };
 
 struct PlanParameter {

@@ -8,6 +8,7 @@
 #include "passes/Plan/Request/PlanRequest.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "passes/Recompute/Recomputation.h"
+#include "llvm/ADT/StringSet.h"
 
 using namespace mlir;
 
@@ -193,6 +194,17 @@ FailureOr<Plan> PlanRequest::toPlan(MLIRContext *context) const {
 
 FailureOr<Plan> PlanRequest::constrain(Plan chosen,
                                        MLIRContext *context) const {
+  // The search has obeyed the file, but lists only the layers that it decides.
+  if (std::optional<Plan> file = decisions ? std::nullopt : givenPlan()) {
+    llvm::StringSet<> listed;
+    for (const PlanLayer &layer : chosen.layers)
+      listed.insert(layer.name);
+    llvm::erase_if(file->layers, [&](const PlanLayer &layer) {
+      return listed.contains(layer.name);
+    });
+    chosen.layers.insert(chosen.layers.begin(), file->layers.begin(),
+                         file->layers.end());
+  }
   PlanRequest decided = *this;
   decided.usePlan(std::move(chosen));
   return decided.toPlan(context);

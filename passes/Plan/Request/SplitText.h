@@ -8,8 +8,8 @@
 // The text of --grid, --split and plan files, without IR.
 //
 //   rule   PATTERN=SPLIT            'conv*=batch:pc,domain.h:pr'
-//   PATTERN  a node's name, '*' for any text, '?' for one character; the '/'
-//          that PyTorch puts first may be left out
+//   PATTERN  a layer, module or parameter, with '*' for any text and '?' for
+//          one character; see nn::Match
 //   split  ITEM(,ITEM)* | whole     whole: nothing is split
 //   item   WHAT:AXIS(+AXIS)*        axes, the coarsest first
 //          WHAT:AXES@N              parts of whole blocks of N elements
@@ -55,6 +55,8 @@ struct SplitRule {
   SplitItems items;
   /// The rule as the user wrote it, for messages.
   std::string text;
+  /// True if it stands for a split that the user has written into the IR.
+  bool isInIr = false;
 };
 
 /// Which dimensions a grid shorthand splits. `none`: the axes were named, and

@@ -67,8 +67,8 @@ void Selection::keepSplitsOf(const plan::Plan &applied) {
         ofDecision.emplace(anchor.decision, split).first->second == split;
   }
   if (!areAlike)
-    found.graph =
-        std::make_shared<StepGraph>(readStep(trained, /*ties=*/false));
+    found.graph = std::make_shared<StepGraph>(
+        readStep(trained, options.ties, constraints.splits));
   found.graph->offloads =
       applied.offloads() || problem.extraSavings.back().offloads;
   // A ZeRO stage may still replace the default method, where no rule names it.

@@ -7,9 +7,8 @@
 
 #include "passes/Plan/Search/Selection.h"
 #include "dialects/Dist/Machine/RankDevices.h"
-#include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
-#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Request/Pins.h"
 #include "passes/Plan/Search/DeviceChoice.h"
 #include "passes/Plan/Search/GossipSearch.h"
 #include "passes/Plan/Search/PipelineSearch.h"
@@ -24,26 +23,17 @@ namespace partita::planner {
 constexpr double kNominalDoubt = 0.25;
 
 /// Later rules win over earlier ones, and all over the plan.
-static Constraints constraintsOf(const plan::Plan &planned, ModuleOp module,
-                                 const StepGraph &graph) {
+static Constraints constraintsOf(const plan::Plan &planned, ModuleOp module) {
   Constraints given;
   given.overrideWith(planned);
   given.makeExact();
-  for (const plan::PlanLayer &layer : planned.layers)
-    given.splits[layer.name] = layer.items;
+  given.splits = plan::pinnedSplits(planned, module);
   for (const plan::PlanParameter &parameter : planned.parameters)
     if (parameter.sync)
       given.syncs[parameter.name] = parameter.sync->method;
-  for (const plan::SplitRule &rule : planned.splitRules)
-    for (const std::string &layer :
-         plan::layersMatching(plan::layersOf(module), rule.pattern))
-      given.splits[layer] = rule.items;
   for (const plan::SyncRule &rule : planned.syncRules)
-    for (const Parameter &each : graph.parameters)
-      if (nn::matchesPattern(rule.pattern, each.name) ||
-          (each.anchor >= 0 &&
-           nn::matchesPattern(rule.pattern, graph.anchors[each.anchor].layer)))
-        given.syncs[each.name] = rule.choice.method;
+    for (const auto &name : plan::parametersMatching(module, rule.pattern))
+      given.syncs[name.getKey()] = rule.choice.method;
   return given;
 }
 
@@ -114,11 +104,12 @@ LogicalResult Selection::prepare(const plan::Plan &given,
                                                    : cost::DeviceType::cpu));
   if (failed(cost::verifyRanks(context, *found.machine, ranks)))
     return failure();
-  found.graph = std::make_shared<StepGraph>(readStep(trained, options.ties));
+  problem.constraints = constraintsOf(given, trained);
+  found.graph = std::make_shared<StepGraph>(
+      readStep(trained, options.ties, problem.constraints.splits));
   found.graph->offloads =
       given.offloads() || problem.extraSavings.back().offloads;
   found.worthwhile = problem.worthwhile;
-  problem.constraints = constraintsOf(given, trained, *found.graph);
   if (int64_t(given.devices.size()) != ranks + given.extraRanks())
     problem.constraints.devices.clear();
   const cost::DeviceKind &device = found.machine->groups.front().kind;

@@ -10,6 +10,8 @@
 #include "dialects/Upgrade.h"
 #include "mlir/Parser/Parser.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Phases/PinnedRewrites.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "tools/lib/Frontend/Workload.h"
 #include "llvm/Support/FileSystem.h"
 
@@ -26,9 +28,10 @@ std::string checkPlanOptions(const PipelineOptions &pipeline) {
             plan::parseGrid(pipeline.grid, pipeline.ranks).takeError())
       return "option --grid: " + toString(std::move(error));
   if (!pipeline.splits.empty() && pipeline.grid.empty() &&
-      pipeline.planFile.empty() && pipeline.ranks == 0)
+      pipeline.planFile.empty() && pipeline.ranks == 0 &&
+      pipeline.search != planner::SearchMode::on)
     return "--split needs a grid to split over; give --grid such as pr=2,pc=2, "
-           "or --ranks N with the one axis 'data'";
+           "--ranks N with the one axis 'data', or --search on";
   return "";
 }
 
@@ -60,6 +63,32 @@ static void useLossOfTask(nn::ImportReport &report, ModelOptions &options) {
                             (pipeline.classAxis ? " --class-axis -1" : ""));
 }
 
+static OwningOpRef<ModuleOp> importUnderPins(MLIRContext &context,
+                                             StringRef path,
+                                             const ModelOptions &options,
+                                             nn::ImportReport &report) {
+  const PipelineOptions &pipeline = options.pipeline;
+  nn::ImportOptions import = options.import;
+  import.fuseRecurrent =
+      makesRewrite(pipeline, nn::kRecurrentRewrite, pipeline.fuseLayers);
+  import.remapIndices = makesRewrite(pipeline, nn::kRemapRewrite);
+  import.foldOverwrites = makesRewrite(pipeline, nn::kOverwriteRewrite);
+  OwningOpRef<ModuleOp> module = nn::importOnnx(context, path, import, report);
+  if (module)
+    import.keptNodes =
+        findNodesToKeep(*module, pipeline.merged(), report.rewrittenLayers);
+  if (import.keptNodes.empty())
+    return module;
+  // The first import has given all warnings.
+  ScopedDiagnosticHandler errorsOnly(&context, [](Diagnostic &each) {
+    return failure(each.getSeverity() == DiagnosticSeverity::Error);
+  });
+  module = nn::importOnnx(context, path, import, report = {});
+  if (module)
+    nn::noteRewrite(*module, simplify::kKeptLayers);
+  return module;
+}
+
 static Model readFile(MLIRContext &context, StringRef path,
                       ModelOptions &options) {
   Model model;
@@ -68,14 +97,7 @@ static Model readFile(MLIRContext &context, StringRef path,
     StringRef loss = options.pipeline.loss;
     options.import.trainedOutput =
         loss.consume_front("output:") ? loss.str() : options.pipeline.output;
-    options.import.fuseRecurrent = fusesRecurrentLayers(options.pipeline);
-    options.import.remapIndices = remapsIndices(options.pipeline);
-    // A plan or a --split rule could name the scatter.
-    options.import.foldOverwrites = options.pipeline.splits.empty();
-    if (std::optional<plan::Plan> plan = options.pipeline.givenPlan())
-      options.import.foldOverwrites =
-          StringRef(plan->rewrites).contains(nn::kOverwriteRewrite);
-    model.module = nn::importOnnx(context, path, options.import, model.report);
+    model.module = importUnderPins(context, path, options, model.report);
     if (!model.module)
       return model;
     useLossOfTask(model.report, options);

@@ -10,7 +10,7 @@
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
-#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Request/Pins.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Frontend/Diagnostics.h"
 #include "tools/lib/Sweep/PlanFile.h"
@@ -244,15 +244,14 @@ void Explainer::tryRival(const plan::SplitRule &rule, int64_t rank,
 }
 
 std::string Explainer::sourceOfSplit(const std::string &layer) const {
-  plan::Layers layers =
-      options.splits.empty() ? plan::Layers() : plan::layersOf(trained);
-  for (const plan::SplitRule &rule : llvm::reverse(options.splits))
-    if (plan::layersMatching(layers, rule.pattern).count(layer))
-      return "--split " + plan::quoted(rule.text);
-  if (std::optional<plan::Plan> file = options.givenPlan())
-    for (const plan::PlanLayer &each : file->layers)
-      if (each.name == layer)
-        return "the plan file";
+  plan::Plan asked = options.merged();
+  std::vector<plan::SplitRule> inIr = plan::rulesInIr(trained);
+  asked.splitRules.insert(asked.splitRules.begin(), inIr.begin(), inIr.end());
+  plan::Layers layers = plan::layersOf(trained);
+  plan::Pins pins(asked, layers);
+  if (auto found = layers.find(layer); found != layers.end())
+    if (const plan::Pin *pin = pins.of(found->second))
+      return pin->entry ? "the plan file" : pin->source;
   if (hasSearchedSplits(resolved) ||
       resolved.plan.grid.style == plan::GridStyle::none)
     return "";

@@ -19,6 +19,10 @@ bool hasSearchedSplits(const planner::Resolution &resolved) {
 
 bool hasRulesToApply(const planner::Resolution &resolved) {
   const plan::Plan &plan = resolved.plan;
+  // A plan file may pin layers that the search leaves to follow their operands.
+  if (hasSearchedSplits(resolved) && resolved.found && !plan.file.empty() &&
+      plan.layers.size() > resolved.found->result.chosen.plan().layers.size())
+    return true;
   // The search leaves the methods inside a replica to the passes, so there
   // --zero acts as a rule does.
   return !hasSearchedSplits(resolved) || !plan.splitRules.empty() ||

@@ -1,0 +1,310 @@
+//===- Pins.cpp - The splits that a user has chosen -----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Request/Pins.h"
+#include "dialects/NN/IR/Encodings.h"
+#include "passes/Simplify/KeptLayers.h"
+#include "llvm/Support/Path.h"
+#include <numeric>
+
+using namespace mlir;
+
+namespace partita::plan {
+
+//===----------------------------------------------------------------------===//
+// Splits and layers
+//===----------------------------------------------------------------------===//
+
+static bool isPlainRole(const SplitItem &item) {
+  return isRole(item.what) && item.sizes.empty();
+}
+
+/// True if `items` are `others` as reports print them, without shard sizes.
+static bool abbreviates(const SplitItems &items, const SplitItems &others) {
+  return llvm::all_of_zip(
+      items, others, [](const SplitItem &item, const SplitItem &other) {
+        return item.what == other.what && item.axes == other.axes &&
+               item.sizes.empty() && item.block == 1;
+      });
+}
+
+static bool hasSomeDimension(const Layer &layer, const SplitItems &items) {
+  SmallVector<const SplitItem *> unused;
+  applySplit(layer, items, unused);
+  return items.empty() || unused.size() < items.size();
+}
+
+bool Pin::suits(const Layer &layer) const {
+  bool hasRoles = llvm::all_of(items, isPlainRole);
+  if (hasRoles && (!isExact || llvm::any_of(layer.ops, [](const LayerOp &each) {
+        return isa<nn::RemapOp>(each.op);
+      })))
+    return true;
+  SmallVector<const SplitItem *> unused;
+  SmallVector<SmallVector<Cut>> cuts = applySplit(layer, items, unused);
+  for (const SplitItem &item : items) {
+    // Wildcards leave the operations without samples to follow their operands.
+    if (!isExact && item.what == "batch")
+      continue;
+    if (llvm::is_contained(unused, &item)) {
+      if (isExact || unused.size() == items.size())
+        return false;
+      continue;
+    }
+    int64_t sum =
+        std::accumulate(item.sizes.begin(), item.sizes.end(), int64_t(0));
+    bool fitsSizes = item.sizes.empty() || item.what == "batch";
+    for (auto [op, list] : llvm::zip(layer.ops, cuts))
+      for (const Cut &cut : list) {
+        const nn::IterationDim &dim = op.space.dims[cut.dim];
+        if (cut.item == &item && (!canSplit(dim) || dim.size % item.block != 0))
+          return false;
+        fitsSizes |= cut.item == &item && dim.size == sum;
+      }
+    if (!fitsSizes)
+      return false;
+  }
+  return true;
+}
+
+//===----------------------------------------------------------------------===//
+// Pins
+//===----------------------------------------------------------------------===//
+
+/// Gives `pin` the layers that `pattern` selects.
+static void select(Pin &pin, StringRef pattern, const Layers &layers) {
+  nn::Selection selected = selectLayers(layers, pattern);
+  for (size_t index : selected.indices)
+    pin.layers.push_back(&(layers.begin() + index)->second);
+  // Of a module, only the layers with such dimensions can be meant.
+  auto isMeant = [&](const Layer *layer) {
+    return hasSomeDimension(*layer, pin.items);
+  };
+  if (selected.match >= nn::Match::wildcard &&
+      llvm::any_of(pin.layers, isMeant))
+    llvm::erase_if(pin.layers, std::not_fn(isMeant));
+  pin.isExact = !nn::isWildcard(pattern) &&
+                (selected.match < nn::Match::module || pin.layers.size() <= 1);
+}
+
+static Pin pinOf(const SplitRule &rule, const Layers &layers) {
+  Pin pin{rule.isInIr ? rule.text : "--split " + quoted(rule.text),
+          rule.pattern, rule.items, /*entry=*/nullptr, &rule};
+  if (auto found = layers.find(rule.pattern);
+      rule.isInIr && found != layers.end())
+    pin.layers = {&found->second};
+  else
+    select(pin, rule.pattern, layers);
+  return pin;
+}
+
+/// True for the operations that every export of a model has.
+static bool isHeavy(StringRef op) {
+  return op.starts_with("nn.conv") || op.ends_with("matmul") ||
+         op.ends_with("attention");
+}
+
+/// True if a record of another export still says something about its layer. The
+/// views of two exports differ even where they have equal names.
+static bool carriesOver(const Pin &record) {
+  if (record.layers.empty() || !record.suits(*record.layers.front()))
+    return false;
+  return llvm::any_of(record.layers.front()->ops, [&](const LayerOp &each) {
+    return each.op->getName().getStringRef() == record.entry->op &&
+           (!each.follows || isa<nn::PointwiseOpInterface>(each.op));
+  });
+}
+
+void Pins::addEntries(const Plan &plan, const Layers &layers) {
+  llvm::StringMap<const Layer *> byName;
+  for (const auto &[name, layer] : layers)
+    byName[name] = byName[layer.node] = &layer;
+  StringRef file = llvm::sys::path::filename(plan.file);
+  StringRef rewrites = plan.rewrites;
+  // Otherwise the plan is for one form of the graph, and all entries count.
+  bool isPortable = rewrites.contains(nn::kDefaultRewrites) &&
+                    !rewrites.contains(simplify::kKeptLayers);
+  for (const PlanLayer &entry : plan.layers) {
+    Pin &pin = pins.emplace_back(
+        Pin{file.str() + ":" + std::to_string(entry.position.line), entry.name,
+            entry.items, &entry});
+    pin.isRecord = isPortable && !entry.op.empty() && !isHeavy(entry.op);
+    if (const Layer *layer = byName.lookup(entry.name)) {
+      pin.layers = {layer};
+      continue;
+    }
+    if (pin.isRecord)
+      continue;
+    // TorchScript's exporter appends the operator to the name of a module.
+    auto [module, op] = StringRef(entry.name).rsplit('/');
+    const Layer *main = byName.lookup(nn::pathOf(module));
+    if (main && llvm::is_contained<StringRef>(
+                    {"Gemm", "MatMul", "Conv", "ConvTranspose", "Gather"}, op))
+      pin.layers = {main};
+    else
+      select(pin, entry.name, layers);
+  }
+  if (llvm::none_of(pins, [](const Pin &pin) {
+        return pin.isRecord && pin.layers.empty();
+      }))
+    return;
+  llvm::erase_if(pins, [&](const Pin &pin) {
+    if (!pin.isRecord || carriesOver(pin))
+      return false;
+    unused.push_back(pin.entry);
+    return true;
+  });
+}
+
+Pins::Pins(const Plan &plan, const Layers &layers) {
+  addEntries(plan, layers);
+  for (const SplitRule &rule : plan.splitRules)
+    pins.push_back(pinOf(rule, layers));
+  for (auto [index, pin] : llvm::enumerate(pins))
+    for (const Layer *layer : pin.layers) {
+      // A rule that repeats what the plan says leaves its shard sizes alone.
+      const Pin *earlier = of(*layer);
+      if (!earlier || !earlier->entry || !pin.rule ||
+          !abbreviates(pin.items, earlier->items))
+        deciding[layer] = index;
+    }
+}
+
+const Pin *Pins::of(const Layer &layer) const {
+  auto found = deciding.find(&layer);
+  return found == deciding.end() ? nullptr : &pins[found->second];
+}
+
+llvm::StringMap<SplitItems> pinnedSplits(const Plan &plan, ModuleOp module) {
+  llvm::StringMap<SplitItems> splits;
+  if (plan.layers.empty() && plan.splitRules.empty())
+    return splits;
+  Layers layers = layersOf(module);
+  Pins pins(plan, layers);
+  for (const auto &[name, layer] : layers)
+    if (const Pin *pin = pins.of(layer))
+      splits[name] = pin->items;
+  return splits;
+}
+
+//===----------------------------------------------------------------------===//
+// Splits in the IR
+//===----------------------------------------------------------------------===//
+
+static dist::SplitAttr splitOf(const LayerOp &op) {
+  return op.op->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
+}
+
+std::vector<SplitRule> rulesInIr(ModuleOp trained) {
+  auto hasSplit = [](Operation *op) {
+    return op->hasAttr(dist::kSplitAttr) ? WalkResult::interrupt()
+                                         : WalkResult::advance();
+  };
+  if (trained->hasAttr(dist::kGridAttr) ||
+      !trained.walk(hasSplit).wasInterrupted())
+    return {};
+  std::vector<SplitRule> rules;
+  for (const auto &[name, layer] : layersOf(trained)) {
+    const LayerOp *leader = nullptr;
+    for (const LayerOp &op : layer.ops)
+      if (splitOf(op) && (!leader || (leader->follows && !op.follows)))
+        leader = &op;
+    if (leader)
+      rules.push_back({name, itemsOf(splitOf(*leader)),
+                       "the dist.split of " + quoted(name), /*isInIr=*/true});
+  }
+  return rules;
+}
+
+/// True if each operation that `items` apply to is split just so.
+static bool hasSplit(const Layer &layer, const SplitItems &items) {
+  SmallVector<const SplitItem *> unused;
+  SmallVector<SmallVector<Cut>> cuts = applySplit(layer, items, unused);
+  return unused.empty() &&
+         llvm::all_of_zip(layer.ops, cuts, [&](auto &op, ArrayRef<Cut> list) {
+           if (list.empty() &&
+               (!items.empty() || (op.follows && !layer.follows())))
+             return true;
+           SplitItems wanted, present;
+           if (dist::SplitAttr split = splitOf(op))
+             present = itemsOf(split);
+           for (const Cut &cut : list) {
+             wanted.push_back(*cut.item);
+             wanted.back().what = op.space.dims[cut.dim].name;
+           }
+           llvm::stable_sort(wanted, [&](auto &a, auto &b) {
+             return op.space.find(a.what) < op.space.find(b.what);
+           });
+           return abbreviates(wanted, present) ||
+                  printSplit(wanted) == printSplit(present);
+         });
+}
+
+bool obeys(ModuleOp planned, ArrayRef<SplitRule> rules) {
+  Layers layers = layersOf(planned);
+  return llvm::all_of(rules, [&](const SplitRule &rule) {
+    Pin pin = pinOf(rule, layers);
+    return !pin.layers.empty() &&
+           llvm::all_of(pin.layers, [&](const Layer *layer) {
+             return hasSplit(*layer, rule.items);
+           });
+  });
+}
+
+//===----------------------------------------------------------------------===//
+// Parameters
+//===----------------------------------------------------------------------===//
+
+/// Returns the closest match of the layers that read `value` or a view of it.
+static nn::Match matchReaders(StringRef pattern, Value value) {
+  nn::Match closest = nn::Match::none;
+  // Gradients carry the names of their layers, too.
+  for (Operation *user :
+       llvm::make_filter_range(value.getUsers(), nn::isForward)) {
+    if (LayerName layer = LayerName::of(user->getLoc()); !layer.name.empty())
+      closest = std::min(closest, nn::matchLayer(pattern, layer));
+    if (isa<nn::ReshapeOp, nn::TransposeOp>(user))
+      closest = std::min(closest, matchReaders(pattern, user->getResult(0)));
+  }
+  return closest;
+}
+
+llvm::StringSet<> parametersMatching(ModuleOp module, StringRef pattern) {
+  llvm::MapVector<StringRef, nn::VariableOp> parameters;
+  for (auto variable : module.getOps<nn::VariableOp>())
+    if (llvm::is_contained({nn::Role::parameter, nn::Role::frozen},
+                           variable.getRole()))
+      parameters[variable.getSymName()] = variable;
+  llvm::StringMap<SmallVector<Value, 2>> reads;
+  module.walk(
+      [&](nn::ReadOp read) { reads[read.getVariable()].push_back(read); });
+  nn::Selection selected = nn::selectClosest(parameters.size(), [&](size_t i) {
+    auto [own, variable] = parameters.begin()[i];
+    SmallVector<StringRef> names = nn::namesOf(variable);
+    llvm::erase_if(names, [&, own = own](StringRef name) {
+      return name != own && parameters.count(name);
+    });
+    if (nn::isEncoded(variable))
+      names.push_back(nn::sourceOf(variable));
+    // A parameter's own names count as much as those of its nodes.
+    nn::Match closest = nn::Match::none;
+    for (StringRef name : names)
+      closest = std::min(closest, nn::matchLayer(pattern, {name, name}));
+    for (Value read : reads[own])
+      closest = std::min(closest, matchReaders(pattern, read));
+    // A layer's name is also that of the module, to which its bias belongs.
+    return closest == nn::Match::node || closest == nn::Match::none
+               ? closest
+               : nn::Match::module;
+  });
+  llvm::StringSet<> names;
+  for (size_t index : selected.indices)
+    names.insert(parameters.begin()[index].first);
+  return names;
+}
+
+} // namespace partita::plan
