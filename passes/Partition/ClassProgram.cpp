@@ -189,6 +189,13 @@ DictionaryAttr ClassProgram::attributesOf(Operation *op,
   return attributes;
 }
 
+Operation *ClassProgram::firstLike(Operation *op, const ValueLayouts &layouts,
+                                   EqualOps &seen) {
+  const OpLayouts &needed = layouts.of(op);
+  return seen.firstLike(op,
+                        EqualOps::factsOf(needed.operands, needed.computed));
+}
+
 RankedTensorType ClassProgram::local(Value value, LayoutAttr layout) {
   return localType(grid, layout, nn::tensorType(value), rank);
 }
@@ -356,6 +363,14 @@ void ClassProgram::copyOp(OpBuilder &builder, Operation *op) {
   for (auto [operand, want] : llvm::zip(op->getOperands(), needed.operands))
     operands.push_back(moved(builder, operand, want, op->getLoc()));
   sync = SyncAttr();
+  Operation *first =
+      op->hasAttr(kSplitAttr) ? firstLike(op, layouts, equalOps) : op;
+  if (Operation *known = parts.lookup(first)) {
+    Operation *copy = known->cloneWithoutRegions();
+    copy->setLoc(op->getLoc());
+    copy->setOperands(operands);
+    return finish(builder, op, builder.insert(copy)->getResults());
+  }
   SmallVector<Type> types;
   for (auto [result, layout] : llvm::zip(op->getResults(), needed.computed))
     types.push_back(local(result, layout));
@@ -363,6 +378,7 @@ void ClassProgram::copyOp(OpBuilder &builder, Operation *op) {
     return;
   Operation *copy = localCopy(op, needed, grid, rank, operands, mapping);
   builder.insert(copy);
+  parts[first] = copy;
   finish(builder, op, copy->getResults());
 }
 
@@ -422,17 +438,17 @@ LogicalResult ClassProgram::replaceEmpty(OpBuilder &builder, Operation *op,
   if (!isNothing && !lacksOperand)
     return failure();
   if (auto concat = dyn_cast<nn::ConcatOp>(op); concat && !isNothing) {
-    SmallVector<Value> parts;
+    SmallVector<Value> kept;
     SmallVector<Attribute> all;
     SmallVector<int64_t> present;
     for (auto [i, operand] : llvm::enumerate(operands)) {
       all.push_back(TypeAttr::get(op->getOperand(i).getType()));
       if (isEmptyTensor(operand.getType()))
         continue;
-      parts.push_back(operand);
+      kept.push_back(operand);
       present.push_back(i);
     }
-    auto copy = builder.create<nn::ConcatOp>(op->getLoc(), types[0], parts,
+    auto copy = builder.create<nn::ConcatOp>(op->getLoc(), types[0], kept,
                                              concat.getAxisAttr());
     nn::inheritRecomputed(op, copy);
     if (op->hasAttr(kSplitAttr))

@@ -19,6 +19,7 @@
 #define PARTITA_PASSES_PARTITION_CLASSPROGRAM_H
 
 #include "dialects/Dist/IR/Redistribution.h"
+#include "dialects/Dist/Interfaces/EqualOps.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
@@ -66,6 +67,11 @@ public:
   static mlir::DictionaryAttr attributesOf(mlir::Operation *op,
                                            const dist::ValueLayouts &layouts,
                                            dist::GridAttr grid, int64_t rank);
+  /// Returns the first operation in `seen` whose part is that of `op` on every
+  /// rank.
+  static mlir::Operation *firstLike(mlir::Operation *op,
+                                    const dist::ValueLayouts &layouts,
+                                    dist::EqualOps &seen);
 
 private:
   mlir::RankedTensorType local(mlir::Value value, dist::LayoutAttr layout);
@@ -93,6 +99,9 @@ private:
   MovePaths &paths;
   int64_t rank;
   mlir::IRMapping mapping;
+  /// The part of an operation is worked out once, and cloned for equal ones.
+  dist::EqualOps equalOps;
+  llvm::DenseMap<mlir::Operation *, mlir::Operation *> parts;
   /// Constants and broadcasts that stand for parts without elements.
   int64_t standIns = 0;
   llvm::DenseMap<std::pair<mlir::Value, mlir::Attribute>, mlir::Value> moves;

@@ -13,6 +13,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Partition/MicroStep.h"
+#include "dialects/Dist/Interfaces/EqualOps.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
@@ -193,9 +194,22 @@ private:
         grad && grad.getTrainsBias() && samples == 1 && !axes.results.back())
       copy->setAttr(nn::kSharedBiasAttr, builder.getDenseI64ArrayAttr({0}));
     if (auto split = dyn_cast_or_null<SplitAttr>(copy->removeAttr(kSplitAttr)))
-      if (SplitAttr smaller = resized(split, op, copy, axes))
+      if (SplitAttr smaller = splitOfCopy(split, op, copy, axes))
         copy->setAttr(kSplitAttr, smaller);
     return copy;
+  }
+
+  /// Returns the resized split, which is worked out once for equal operations.
+  SplitAttr splitOfCopy(SplitAttr split, Operation *op, Operation *copy,
+                        const SampleAxes &axes) {
+    auto facts = EqualOps::factsOf(copy->getOperandTypes());
+    facts.push_back(copy->getRawDictionaryAttrs().getAsOpaquePointer());
+    auto [it, isNew] = splits.try_emplace(equalOps.firstLike(op, facts));
+    auto &[knownAxes, known] = it->second;
+    if (isNew || knownAxes.operands != axes.operands ||
+        knownAxes.results != axes.results)
+      it->second = {axes, resized(split, op, copy, axes)};
+    return known;
   }
 
   /// True if the samples lead on both sides of a reshape, and are sharded.
@@ -356,6 +370,8 @@ private:
   /// Of the samples of the micro-batch.
   DimCut shards;
   IRMapping mapping;
+  EqualOps equalOps;
+  llvm::DenseMap<Operation *, std::pair<SampleAxes, SplitAttr>> splits;
   llvm::DenseMap<Value, Value> totals;
   llvm::DenseMap<std::tuple<Value, int, int64_t>, Value> rows;
 };

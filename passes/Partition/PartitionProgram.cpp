@@ -192,8 +192,9 @@ private:
 
     MovePaths paths(grid);
     Signatures signatures(toGrid(grid));
+    EqualOps described;
     for (auto [function, values] : llvm::zip(pipeRank.functions, layouts)) {
-      describeRanks(function, values, grid, paths, signatures);
+      describeRanks(function, values, grid, paths, described, signatures);
       describeMessages(function, pipeRank, signatures);
     }
     auto separate = [&](std::vector<int> axes, RankDivision::Trait trait) {
@@ -254,7 +255,7 @@ private:
   /// Adds everything of a function in which ranks can differ.
   static void describeRanks(func::FuncOp function, const ValueLayouts &values,
                             GridAttr gridAttr, MovePaths &paths,
-                            Signatures &signatures) {
+                            EqualOps &described, Signatures &signatures) {
     const Grid &grid = signatures.getGrid();
     llvm::DenseSet<std::pair<Type, Attribute>> seen;
     auto addSizes = [&](RankedTensorType type, const Layout &layout) {
@@ -285,7 +286,9 @@ private:
       for (auto [operand, want] :
            llvm::zip(op.getOperands(), values.of(&op).operands))
         addMoves(operand, want);
-      if (ClassProgram::hasLocalAttributes(&op))
+      // Equal operations tell the same ranks apart.
+      if (ClassProgram::hasLocalAttributes(&op) &&
+          ClassProgram::firstLike(&op, values, described) == &op)
         addAttributes(&op, values, gridAttr, signatures);
     }
   }

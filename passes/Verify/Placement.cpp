@@ -42,9 +42,22 @@ bool PlacementCheck::isSame(const Layout &a, const Layout &b,
          a.varying == b.varying && sameBoxes(grid, a, b, sizesOf(type));
 }
 
+const Placement *PlacementCheck::intern(const Placement &placement) {
+  SmallVector<const Placement *> &known = byWholeType[placement.whole];
+  for (const Placement *each : known)
+    if (each->held == placement.held && each->good == placement.good)
+      return each;
+  return known.emplace_back(&interned.emplace_back(placement));
+}
+
 void PlacementCheck::place(Operation *op, Value value,
                            const Placement &placement) {
   auto local = cast<RankedTensorType>(value.getType());
+  const Placement *unique = intern(placement);
+  if (rightTypes.contains({local, unique})) {
+    placements[value] = unique;
+    return;
+  }
   Sizes sizes = sizesOf(placement.whole);
   for (int64_t rank : ranks) {
     SmallVector<int64_t> shape;
@@ -62,14 +75,15 @@ void PlacementCheck::place(Operation *op, Value value,
         << text(placement.held);
     return refuse(op, message);
   }
-  placements[value] = placement;
+  rightTypes.insert({local, unique});
+  placements[value] = unique;
 }
 
 const Placement *PlacementCheck::placementOf(Operation *op, unsigned i) {
   auto it = placements.find(op->getOperand(i));
   // What has no placement was refused where it is made.
   failed |= it == placements.end();
-  return it == placements.end() ? nullptr : &it->second;
+  return it == placements.end() ? nullptr : it->second;
 }
 
 bool PlacementCheck::run() {
@@ -82,7 +96,7 @@ bool PlacementCheck::run() {
         !faultOf(gridAttr, layout, type).empty())
       continue; // Refused with the signature.
     Layout lies = read(layout);
-    placements[argument] = {type, lies, lies};
+    placements[argument] = intern({type, lies, lies});
   }
   for (Operation &op : function.front())
     visit(&op);
@@ -105,7 +119,7 @@ void PlacementCheck::visit(Operation *op) {
   if (auto reduce = dyn_cast<spmd::AllReduceOp>(op))
     return visitAllReduce(reduce);
   if (isa<spmd::ReshardOp>(op))
-    return visitMove(op);
+    return visitOnce(op, &PlacementCheck::visitMove);
   if (isa<spmd::SendOp, spmd::ReceiveOp>(op))
     return visitMessage(op);
   if (isa<spmd::BeginOp>(op)) {
@@ -120,13 +134,43 @@ void PlacementCheck::visit(Operation *op) {
   if (!isa<nn::PartitionableOp>(op))
     return refuse(op, "'" + op->getName().getStringRef() +
                           "' is no operation of a partitioned program");
-  SmallVector<Placement> operands;
-  for (unsigned i = 0; i < op->getNumOperands(); ++i) {
-    const Placement *operand = placementOf(op, i);
-    if (!operand)
+  visitOnce(op, &PlacementCheck::visitPart);
+}
+
+void PlacementCheck::visitOnce(Operation *op,
+                               void (PlacementCheck::*check)(Operation *)) {
+  SmallVector<const void *> operands;
+  for (unsigned i = 0; i < op->getNumOperands(); ++i)
+    if (!operands.emplace_back(placementOf(op, i)))
       return;
-    operands.push_back(*operand);
+  Operation *first = equalOps.firstLike(op, operands);
+  if (auto known = passed.find(first); known != passed.end()) {
+    for (auto [from, to] : llvm::zip(first->getResults(), op->getResults()))
+      placements.try_emplace(to, placements.lookup(from));
+    if (std::optional<size_t> step = known->second.step)
+      steps.emplace_back(Step(steps[*step])).op = op;
+    if (std::optional<size_t> call = known->second.collective)
+      collectives.emplace_back(op, std::string(collectives[*call].second));
+    return;
   }
+  size_t step = steps.size(), call = collectives.size();
+  bool failedBefore = std::exchange(failed, false);
+  (this->*check)(op);
+  // A fault is not remembered, so that each operation reports its own.
+  if (!failed) {
+    Passed &added = passed[op];
+    if (steps.size() > step)
+      added.step = step;
+    if (collectives.size() > call)
+      added.collective = call;
+  }
+  failed |= failedBefore;
+}
+
+void PlacementCheck::visitPart(Operation *op) {
+  SmallVector<Placement> operands;
+  for (unsigned i = 0; i < op->getNumOperands(); ++i)
+    operands.push_back(*placementOf(op, i));
   PartFinding found = checkPart(op, gridAttr, ranks, operands);
   if (!found.fault.empty())
     return refuse(op, found.fault);
@@ -369,24 +413,31 @@ bool PlacementCheck::checkSources(Operation *op, const Placement &from,
     int64_t size = from.whole.getDimSize(d);
     std::vector<Range> have = rangesOf(grid, cut, size);
     std::vector<Range> want = rangesOf(grid, to.dims[d], size);
+    // Ranks communicate if they agree on the other axes, so these number the
+    // groups.
+    std::vector<int> others = cut.axes;
+    llvm::erase_if(others,
+                   [&](int axis) { return llvm::is_contained(axes, axis); });
+    std::vector<std::vector<Range>> heldByGroup(grid.partsOf(others));
+    for (auto [part, range] : llvm::enumerate(have)) {
+      int64_t rest = static_cast<int64_t>(part), group = 0, stride = 1;
+      for (int axis : llvm::reverse(cut.axes)) {
+        if (llvm::is_contained(others, axis)) {
+          group += rest % grid.sizes[axis] * stride;
+          stride *= grid.sizes[axis];
+        }
+        rest /= grid.sizes[axis];
+      }
+      heldByGroup[group].push_back(range);
+    }
+    Sizes sizes = sizesOf(from.whole);
     for (int64_t rank : ranks) {
-      if (isEmpty(dist::boxOf(grid, to, sizesOf(from.whole), rank)))
+      if (isEmpty(dist::boxOf(grid, to, sizes, rank)))
         continue;
       Range target = want[grid.partOf(rank, to.dims[d].axes)];
-      // Parts that differ from the rank's own on the axes of the call only.
       int64_t reached = 0;
-      for (size_t part = 0; part < have.size(); ++part) {
-        int64_t rest = static_cast<int64_t>(part);
-        bool inGroup = true;
-        for (int axis : llvm::reverse(cut.axes)) {
-          int64_t coordinate = rest % grid.sizes[axis];
-          rest /= grid.sizes[axis];
-          inGroup = inGroup && (llvm::is_contained(axes, axis) ||
-                                coordinate == grid.coordinate(rank, axis));
-        }
-        if (inGroup)
-          reached += intersect(have[part], target).size();
-      }
+      for (Range range : heldByGroup[grid.partOf(rank, others)])
+        reached += intersect(range, target).size();
       if (reached == target.size())
         continue;
       refuse(op, "rank " + Twine(rank) + " needs " + rangeText(target) +
@@ -405,8 +456,6 @@ void PlacementCheck::visitMove(Operation *op) {
   auto move = cast<spmd::ReshardOp>(op);
   LayoutAttr fromAttr = move.getFrom(), toAttr = move.getTo();
   RankedTensorType whole = move.getGlobalType();
-  if (!value)
-    return;
   if (!isa<spmd::SliceOp>(op)) {
     std::string call;
     llvm::raw_string_ostream(call)

@@ -22,14 +22,19 @@
 // A partial value may go into an operation that is linear in all its operands
 // together, all of them partial alike; into anything else only once combined.
 //
+// Each check covers all ranks of the class. An operation that equals one which
+// has passed, and whose operands have the same placements, passes too.
+//
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_PASSES_VERIFY_PLACEMENT_H
 #define PARTITA_PASSES_VERIFY_PLACEMENT_H
 
+#include "dialects/Dist/Interfaces/EqualOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Verify/PartCheck.h"
+#include <deque>
 
 namespace partita::verify {
 
@@ -57,6 +62,8 @@ private:
   }
   /// The layout without axes of one rank.
   dist::Layout read(dist::LayoutAttr layout) const;
+  /// Returns the one copy of a placement, so that addresses compare them.
+  const Placement *intern(const Placement &placement);
   /// Notes where `value` lives after comparing its type with its part.
   void place(mlir::Operation *op, mlir::Value value,
              const Placement &placement);
@@ -66,6 +73,10 @@ private:
               mlir::RankedTensorType type) const;
 
   void visit(mlir::Operation *op);
+  /// Runs `check`, unless an equal operation has passed it.
+  void visitOnce(mlir::Operation *op,
+                 void (PlacementCheck::*check)(mlir::Operation *));
+  void visitPart(mlir::Operation *op);
   void visitRead(mlir::Operation *op, llvm::StringRef name);
   void visitUpdate(mlir::Operation *op, llvm::StringRef name);
   void visitAllReduce(spmd::AllReduceOp op);
@@ -85,7 +96,18 @@ private:
   dist::Grid grid;
   mlir::func::FuncOp function;
   llvm::ArrayRef<int64_t> ranks;
-  llvm::DenseMap<mlir::Value, Placement> placements;
+  llvm::DenseMap<mlir::Value, const Placement *> placements;
+  std::deque<Placement> interned;
+  llvm::DenseMap<mlir::Type, llvm::SmallVector<const Placement *>> byWholeType;
+  /// These local types are right for these placements on all ranks.
+  llvm::DenseSet<std::pair<mlir::Type, const Placement *>> rightTypes;
+  /// An operation that has passed may have added an entry to `steps`, and one
+  /// to `collectives`.
+  struct Passed {
+    std::optional<size_t> step, collective;
+  };
+  dist::EqualOps equalOps;
+  llvm::DenseMap<mlir::Operation *, Passed> passed;
   std::vector<Step> steps;
   std::vector<std::pair<mlir::Operation *, std::string>> collectives;
   bool failed = false;

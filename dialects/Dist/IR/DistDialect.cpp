@@ -15,7 +15,6 @@
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/DialectImplementation.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/ADT/StringSet.h"
 #include "llvm/ADT/TypeSwitch.h"
 
 using namespace mlir;
@@ -121,12 +120,14 @@ void printCut(AsmPrinter &printer, ArrayAttr axes, int64_t block,
 /// Reports an axis that occurs twice in `axes`.
 LogicalResult verifyDistinct(Verifier emitError, ArrayRef<Attribute> axes,
                              StringRef what) {
-  llvm::StringSet<> seen;
-  for (Attribute attribute : axes) {
+  for (auto [i, attribute] : llvm::enumerate(axes)) {
     auto axis = dyn_cast<StringAttr>(attribute);
     if (!axis)
       return emitError() << "axes are strings, found " << attribute;
-    if (!seen.insert(axis.getValue()).second)
+    auto hasName = [&](Attribute other) {
+      return cast<StringAttr>(other).getValue() == axis.getValue();
+    };
+    if (llvm::any_of(axes.take_front(i), hasName))
       return emitError() << what << " '" << axis.getValue()
                          << "' is named twice";
   }

@@ -1,6 +1,7 @@
 partita_add_library(PartitaLayouts
   DilocoMixing.cpp
   Downcasts.cpp
+  EqualOps.cpp
   GossipMixing.cpp
   Layouts.cpp
   Messages.cpp

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "dialects/Dist/Interfaces/EqualOps.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
@@ -62,9 +63,26 @@ FailureOr<ValueLayouts> ValueLayouts::compute(func::FuncOp function,
     result.layouts[argument] = layout;
     result.note(type, layout);
   }
-  for (Operation &op : function.front())
-    if (failed(result.visit(&op, grid)))
-      return failure();
+  auto count = unsigned(function.front().getOperations().size());
+  result.operations.reserve(count);
+  result.layouts.reserve(count);
+  EqualOps equalOps;
+  for (Operation &op : function.front()) {
+    Operation *first = &op;
+    if (isa<nn::PartitionableOp>(op))
+      first = equalOps.firstLike(
+          &op, EqualOps::factsOf(llvm::map_range(
+                   op.getOperands(), [&](Value x) { return result.of(x); })));
+    if (first == &op) {
+      if (failed(result.visit(&op, grid)))
+        return failure();
+      continue;
+    }
+    OpLayouts &needed = result.operations[&op];
+    needed = result.of(first);
+    for (auto [value, layout] : llvm::zip(op.getResults(), needed.results))
+      result.layouts[value] = layout;
+  }
   return result;
 }
 
