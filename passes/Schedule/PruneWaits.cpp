@@ -44,30 +44,36 @@ constexpr int64_t kStart = -1;
 class Uses {
 public:
   /// Notes a use at `place`, later than all before. Returns the last place on
-  /// the other stream that it must come behind.
+  /// the other stream that it must come behind. Places up to `required` are
+  /// forgotten, since the stream is behind them anyway.
   int64_t add(Value buffer, const spmd::FragmentRun &run, bool isWrite,
-              unsigned stream, int64_t place) {
+              unsigned stream, int64_t place, int64_t required) {
     auto declared = buffer.getDefiningOp<spmd::BufferOp>();
     int64_t bytes = spmd::bufferBytes(buffer);
     if (!declared || bytes == 0)
       return kStart;
     int64_t begin = run.offsetOf(declared), end = begin + bytes;
-    cutAt(begin);
-    cutAt(end);
+    auto first = std::prev(segments.upper_bound(begin));
+    if (first->first < begin)
+      first = segments.emplace_hint(std::next(first), begin, first->second);
     int64_t behind = kStart;
-    while (begin < end) {
-      auto [it, isNew] = segments.try_emplace(begin);
-      Segment &segment = it->second;
-      if (isNew) {
-        auto next = std::next(it);
-        segment.end = next == segments.end() ? end : std::min(end, next->first);
-      }
-      const Last &other = segment.last[1 - stream];
+    for (auto it = first; it->first < end;) {
+      auto next = std::next(it);
+      if (next->first > end)
+        next = segments.emplace_hint(next, end, it->second);
+      Last &own = it->second[stream], &other = it->second[1 - stream];
+      for (int64_t *last : {&other.use, &other.write})
+        if (*last <= required)
+          *last = kStart;
       behind = std::max(behind, isWrite ? other.use : other.write);
-      segment.last[stream].use = place;
+      own.use = place;
       if (isWrite)
-        segment.last[stream].write = place;
-      begin = segment.end;
+        own.write = place;
+      // Otherwise the small buffers that once lay in a large one would slow
+      // down all of its uses.
+      if (it != first && std::prev(it)->second == it->second)
+        segments.erase(it);
+      it = next;
     }
     return behind;
   }
@@ -75,27 +81,15 @@ public:
 private:
   struct Last {
     int64_t use = kStart, write = kStart;
-  };
-  struct Segment {
-    int64_t end = 0;
-    std::array<Last, kStreams> last;
+
+    bool operator==(const Last &other) const {
+      return use == other.use && write == other.write;
+    }
   };
 
-  /// Divides the segment that covers `at`, so that one begins there.
-  void cutAt(int64_t at) {
-    auto next = segments.upper_bound(at);
-    if (next == segments.begin())
-      return;
-    auto it = std::prev(next);
-    if (it->first == at || it->second.end <= at)
-      return;
-    Segment rest = it->second;
-    it->second.end = at;
-    segments[at] = rest;
-  }
-
-  /// Disjoint, by their begin.
-  std::map<int64_t, Segment> segments;
+  /// Each segment reaches from its key to the next one.
+  std::map<int64_t, std::array<Last, kStreams>> segments = {{INT64_MIN, {}},
+                                                            {INT64_MAX, {}}};
 };
 
 /// The order that the streams need, in functions of several classes that issue
@@ -120,32 +114,36 @@ public:
       useAll(spmd::Purpose::result, /*isWrite=*/false, runs.back());
       tell(1 - kCompute, place, /*wait=*/nullptr);
     }
+    for (unsigned stream = 0; stream < kStreams; ++stream)
+      for (Operation *wait : llvm::make_first_range(notices[stream]))
+        addCover(stream, wait, 1);
   }
 
   /// The place that a wait first waits for in a step that follows another.
   int64_t toldBy(Operation *wait) const { return told.lookup(wait); }
 
-  /// Whether a stream would know too little without `wait` and those `removed`.
-  bool needs(spmd::WaitOp wait,
-             const llvm::DenseSet<Operation *> &removed) const {
-    int64_t reached = kStart;
-    for (const Mark &mark : marks[unsigned(wait.getStream())]) {
-      if (mark.isRequired && mark.place > reached)
-        return true;
-      if (!mark.isRequired && mark.wait != wait && !removed.contains(mark.wait))
-        reached = std::max(reached, mark.place);
-    }
-    return false;
+  /// Whether a stream would know too little without `wait`.
+  bool needs(spmd::WaitOp wait) {
+    bool isNeeded = addCover(wait, -1);
+    addCover(wait, 1);
+    return isNeeded;
   }
 
+  void remove(spmd::WaitOp wait) { addCover(wait, -1); }
+
 private:
-  /// A point at which a stream has to know, or gets to know, how far the other
-  /// one has come.
-  struct Mark {
+  /// A point at which a stream has to know that the other one has reached
+  /// `place`. Those of one stream have increasing places.
+  struct Requirement {
     int64_t place = kStart;
-    bool isRequired = false;
-    /// The wait that tells it; null for the host, which always does.
-    Operation *wait = nullptr;
+    /// So many earlier notices tell it that.
+    int64_t cover = 0;
+  };
+  /// A point at which a stream gets to know that the other one has reached
+  /// `place`. It comes before the requirement with the index `next`.
+  struct Notice {
+    int64_t place = kStart;
+    size_t next = 0;
   };
   struct Column {
     func::FuncOp function;
@@ -153,17 +151,38 @@ private:
     Uses uses;
   };
 
+  /// Changes the cover of all requirements that the runs of a wait meet.
+  /// Returns whether one of them is left without any.
+  bool addCover(unsigned stream, Operation *wait, int64_t change) {
+    auto own = notices[stream].find(wait);
+    if (own == notices[stream].end())
+      return false;
+    bool isUncovered = false;
+    for (Notice notice : own->second)
+      for (Requirement &each :
+           MutableArrayRef(requirements[stream]).drop_front(notice.next)) {
+        if (each.place > notice.place)
+          break;
+        each.cover += change;
+        isUncovered |= each.cover == 0;
+      }
+    return isUncovered;
+  }
+  bool addCover(spmd::WaitOp wait, int64_t change) {
+    return addCover(unsigned(wait.getStream()), wait, change);
+  }
+
   /// Notes that a stream has to be behind a place, unless it is or cannot be:
   /// the latter is for partita-verify-schedule to tell.
   void require(unsigned stream, int64_t behind) {
     if (behind <= required[stream] || behind > known[stream])
       return;
     required[stream] = behind;
-    marks[stream].push_back({behind, /*isRequired=*/true});
+    requirements[stream].push_back({behind});
   }
   void tell(unsigned stream, int64_t reached, Operation *wait) {
     known[stream] = std::max(known[stream], reached);
-    marks[stream].push_back({reached, /*isRequired=*/false, wait});
+    notices[stream][wait].push_back({reached, requirements[stream].size()});
   }
 
   void add(size_t run, size_t line) {
@@ -184,8 +203,9 @@ private:
     unsigned stream = kCompute;
     for (Column &column : columns) {
       auto use = [&](Value buffer, bool isWrite) {
-        behind = std::max(behind, column.uses.add(buffer, column.runs[run],
-                                                  isWrite, stream, place));
+        behind =
+            std::max(behind, column.uses.add(buffer, column.runs[run], isWrite,
+                                             stream, place, required[stream]));
       };
       Operation *op = column.runs[run].actions[line];
       if (auto launch = dyn_cast<spmd::LaunchOp>(op)) {
@@ -210,8 +230,9 @@ private:
     for (Column &column : columns)
       for (auto buffer : column.function.getOps<spmd::BufferOp>())
         if (buffer.getPurpose() == purpose)
-          behind = std::max(
-              behind, column.uses.add(buffer, run, isWrite, kCompute, place));
+          behind =
+              std::max(behind, column.uses.add(buffer, run, isWrite, kCompute,
+                                               place, required[kCompute]));
     require(kCompute, behind);
   }
 
@@ -221,7 +242,10 @@ private:
   /// The stream and the place of each event's latest record.
   llvm::DenseMap<uint64_t, std::pair<spmd::Stream, int64_t>> recorded;
   llvm::DenseMap<Operation *, int64_t> told;
-  std::array<std::vector<Mark>, kStreams> marks;
+  std::array<std::vector<Requirement>, kStreams> requirements;
+  /// These are kept by their wait. Null is the host, which always waits.
+  std::array<llvm::DenseMap<Operation *, SmallVector<Notice, kSteps>>, kStreams>
+      notices;
   /// What each stream knows with all waits, and has had to know so far.
   std::array<int64_t, kStreams> known = {kStart, kStart},
                                 required = {kStart, kStart};
@@ -284,19 +308,18 @@ int64_t prune(ArrayRef<func::FuncOp> functions) {
     return orders.front().toldBy(waits.front()[a]) >
            orders.front().toldBy(waits.front()[b]);
   });
-  llvm::DenseSet<Operation *> removed;
   llvm::DenseSet<uint64_t> awaited;
   SmallVector<size_t> unneeded;
   for (size_t line : lines) {
     if (llvm::any_of(llvm::seq<size_t>(orders.size()), [&](size_t i) {
-          return orders[i].needs(waits[i][line], removed);
+          return orders[i].needs(waits[i][line]);
         })) {
       awaited.insert(waits.front()[line].getEvent());
       continue;
     }
     unneeded.push_back(line);
-    for (ArrayRef<spmd::WaitOp> own : waits)
-      removed.insert(own[line]);
+    for (auto [order, own] : llvm::zip_equal(orders, waits))
+      order.remove(own[line]);
   }
   for (func::FuncOp function : functions) {
     SmallVector<spmd::WaitOp> own = spmd::actionsOf<spmd::WaitOp>(function);
