@@ -84,6 +84,9 @@ private:
   /// Every rank of the class has a part of the type of `value`.
   LogicalResult checkType(Operation *op, StringRef what, Value value,
                           dist::LayoutAttr layout, RankedTensorType global) {
+    // A fault ends the check, so what has been seen before is right.
+    if (!seen.insert({layout, global, value.getType()}).second)
+      return success();
     std::optional<int64_t> other = otherPart(layout, global, value.getType());
     if (!other)
       return success();
@@ -163,6 +166,7 @@ private:
   SymbolTable symbols;
   dist::GridAttr grid;
   StagingSizes sizes;
+  DenseSet<std::tuple<Attribute, Type, Type>> seen;
 };
 
 } // namespace

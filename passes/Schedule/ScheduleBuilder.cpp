@@ -47,9 +47,11 @@ void ScheduleBuilder::forgetBuffers(int64_t temporariesBegin) {
 
 spmd::BufferOp ScheduleBuilder::declare(const Storage &storage, ShapedType type,
                                         int64_t group) {
-  Type memref = storage.shard
-                    ? MemRefType::get({0}, type.getElementType())
-                    : MemRefType::get(type.getShape(), type.getElementType());
+  Type &memref = memrefs[{type, storage.shard != nullptr}];
+  if (!memref)
+    memref = storage.shard
+                 ? MemRefType::get({0}, type.getElementType())
+                 : MemRefType::get(type.getShape(), type.getElementType());
   spmd::BufferOp &buffer =
       buffers[{storage.purpose, storage.name, storage.offset,
                memref.getAsOpaquePointer(), group}];

@@ -99,6 +99,9 @@ private:
       spmd::BufferOp>
       buffers;
   std::set<std::pair<spmd::Purpose, std::string>> names;
+  /// Making a memref type is slow, so they are kept by the declared type and by
+  /// whether that is sharded.
+  llvm::DenseMap<std::pair<mlir::Type, unsigned>, mlir::Type> memrefs;
   int64_t nextEvent = 0;
   llvm::DenseSet<int64_t> recorded;
 };

@@ -14,6 +14,7 @@
 #include "dialects/Dist/IR/Offload.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Interfaces/EqualOps.h"
 #include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/Updates.h"
@@ -115,9 +116,13 @@ private:
   static void noteFlops(spmd::ClassOp classOp) {
     DenseMap<Operation *, double> ofLaunch;
     func::FuncOp step = classOp.getFunction(spmd::Phase::step);
-    for (auto launch : spmd::actionsOf<spmd::LaunchOp>(step))
-      if (cost::hasCost(launch.getKernel()))
+    dist::EqualOps equalOps;
+    for (auto launch : spmd::actionsOf<spmd::LaunchOp>(step)) {
+      if (Operation *first = equalOps.firstLike(launch); first != launch)
+        ofLaunch.try_emplace(launch, ofLaunch.lookup(first));
+      else if (cost::hasCost(launch.getKernel()))
         ofLaunch[launch] = cost::launchShapeOf(launch).operations;
+    }
     double flops = 0;
     for (const spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
       for (Operation *action : run.actions)
