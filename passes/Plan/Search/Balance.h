@@ -9,6 +9,7 @@
 #define PARTITA_PASSES_PLAN_SEARCH_BALANCE_H
 
 #include "passes/Plan/Cost/RankLoads.h"
+#include <cmath>
 
 namespace partita::planner {
 
@@ -36,7 +37,10 @@ struct PipelineEstimate {
 };
 
 /// Schedules the calls of some cuts, and takes their memory from that schedule.
-PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts);
+/// Cuts that cannot take less than `limit` seconds may get only a lower bound
+/// that says so.
+PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts,
+                                  double limit = HUGE_VAL);
 
 /// Shifts the cuts of an estimate that fits while its schedule gets shorter.
 /// The formula by which they were found overlooks that a stage may run out of

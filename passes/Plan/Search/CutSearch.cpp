@@ -335,6 +335,21 @@ static Boundaries descend(const RankLoads &loads, Boundaries cuts,
   int64_t budget = 500'000;
   std::vector<RankLoad> current = loadsUnder(loads, cuts), moved;
   CutScore best = judge(loads, current);
+  // Runs of cuts overlap, so most loads are asked for many times. They are kept
+  // by the rank and the bounds of its stages.
+  std::unordered_map<Numbers, RankLoad, NumbersHash> known;
+  std::vector<llvm::SmallVector<int, 2>> stagesOf(current.size());
+  for (auto [stage, rank] : llvm::enumerate(*loads.shape.placement))
+    stagesOf[rank].push_back(int(stage));
+  auto loadOf = [&](int64_t rank, const Boundaries &tried) -> const RankLoad & {
+    Numbers key = {int(rank)};
+    for (int stage : stagesOf[rank])
+      key.append({tried[stage], tried[stage + 1]});
+    auto [it, isNew] = known.try_emplace(std::move(key));
+    if (isNew)
+      it->second = loads.loadOf(rank, tried);
+    return it->second;
+  };
   shiftCuts(loads.shape.costs->chain, cuts,
             [&](const Boundaries &tried, int first, int last) {
               if ((budget -= last - first + 2) < 0)
@@ -342,7 +357,7 @@ static Boundaries descend(const RankLoads &loads, Boundaries cuts,
               moved = current;
               for (int stage = first - 1; stage <= last; ++stage) {
                 int64_t rank = (*loads.shape.placement)[stage];
-                moved[rank] = loads.loadOf(rank, tried);
+                moved[rank] = loadOf(rank, tried);
               }
               CutScore score = judge(loads, moved);
               if (!score.isBetterThan(best))

@@ -264,19 +264,43 @@ void PipelinePlanner::setExtraSavings(ExtraSavings next) {
     shape.rowSlice = extra.rowSlice;
   }
   proposed.clear();
+  worked.clear();
   // Other savings change the arenas, but hardly the speed of the kernels.
   ofFamilies.clear();
   corrections.transient = 1;
 }
 
-RankLoads PipelinePlanner::loadsOf(const PipelineShape &shape) const {
+PipelinePlanner::ShapeKey PipelinePlanner::keyOf(const PipelineShape &shape) {
+  return {shape.division, shape.costs,   shape.placement, shape.order,
+          shape.warmup,   shape.samples, shape.method};
+}
+
+PipelineCorrections
+PipelinePlanner::correctionsOf(const PipelineShape &shape) const {
   auto own = ofFamilies.find({shape.division, shape.placement});
   PipelineCorrections learned =
       own == ofFamilies.end() ? corrections : own->second;
   // If nothing fits, all stages recompute, and are cut and ranked by memory.
   if (minimizesMemory)
     learned.usable = 1e-3;
-  return {shape, machine, std::move(learned)};
+  return learned;
+}
+
+PipelinePlanner::Worked &PipelinePlanner::workedOf(const PipelineShape &shape) {
+  auto fieldsOf = [](const PipelineCorrections &each) {
+    // A new field stops this from compiling, so none is forgotten.
+    const auto &[transient, pace, bytes, paces, usable, link] = each;
+    return std::tie(transient, pace, bytes, paces, usable, link);
+  };
+  PipelineCorrections present = correctionsOf(shape);
+  Worked &known = worked[keyOf(shape)];
+  if (fieldsOf(known.corrections) != fieldsOf(present))
+    known = {std::move(present)};
+  return known;
+}
+
+RankLoads PipelinePlanner::loadsOf(const PipelineShape &shape) const {
+  return {shape, machine, correctionsOf(shape)};
 }
 
 /// Returns the factor by which a shape must be faster than a plain one. Each
@@ -312,13 +336,17 @@ static bool needsMoreMemory(const PipelineShape &shape,
 std::optional<PipelinePlanner::Proposal>
 PipelinePlanner::propose(const PipelineShape &shape, double mostFullness) {
   RankLoads loads = loadsOf(shape);
-  Boundaries cuts = givenCuts ? *givenCuts : findCuts(loads);
+  Worked &known = workedOf(shape);
+  if (!known.cuts)
+    known.cuts = givenCuts ? *givenCuts : findCuts(loads);
+  const Boundaries &cuts = *known.cuts;
   // With one stage on each rank, the schedule does not change the memory.
   if (options.knowsMemory && loads.numStages() == loads.numRanks() &&
       scoreOf(loads, cuts).fullness > mostFullness)
     return std::nullopt;
-  PipelineEstimate estimate = estimatePipeline(loads, cuts);
-  if (!givenCuts && estimate.inFlight != loads.inFlight) {
+  PipelineEstimate estimate =
+      known.estimate ? *known.estimate : estimatePipeline(loads, cuts);
+  if (!known.estimate && !givenCuts && estimate.inFlight != loads.inFlight) {
     loads.inFlight = estimate.inFlight;
     if (Boundaries again = findCuts(loads); again != cuts)
       if (PipelineEstimate other = estimatePipeline(loads, again);
@@ -328,6 +356,7 @@ PipelinePlanner::propose(const PipelineShape &shape, double mostFullness) {
   }
   if (!options.knowsMemory)
     estimate.fullness = 0;
+  known.estimate = estimate;
   double score = estimate.seconds * surchargeOf(shape);
   return Proposal{shape, std::move(estimate), score};
 }
@@ -346,8 +375,10 @@ PipelinePlanner::refineBest(std::vector<Proposal> proposals) {
        llvm::MutableArrayRef(proposals).take_front(kMostRefined)) {
     if (givenCuts || !each.estimate.fits() || each.score > limit)
       break;
-    Proposal refined{each.shape,
-                     refineBySchedule(loadsOf(each.shape), each.estimate)};
+    std::optional<PipelineEstimate> &known = workedOf(each.shape).refined;
+    if (!known)
+      known = refineBySchedule(loadsOf(each.shape), each.estimate);
+    Proposal refined{each.shape, *known};
     refined.score = refined.estimate.seconds * surchargeOf(each.shape);
     if (!isKnown(refined))
       each = std::move(refined);
@@ -356,14 +387,10 @@ PipelinePlanner::refineBest(std::vector<Proposal> proposals) {
 }
 
 bool PipelinePlanner::isKnown(const Proposal &proposal) const {
-  auto keyOf = [](const Proposal &each) {
-    const PipelineShape &shape = each.shape;
-    return std::tie(shape.division, shape.costs, shape.placement, shape.order,
-                    shape.warmup, shape.samples, shape.method,
-                    each.estimate.cuts, each.estimate.stages.recomputedEnds);
-  };
   return llvm::any_of(proposed, [&](const Proposal &other) {
-    return keyOf(other) == keyOf(proposal);
+    const PipelineEstimate &a = other.estimate, &b = proposal.estimate;
+    return keyOf(other.shape) == keyOf(proposal.shape) && a.cuts == b.cuts &&
+           a.stages.recomputedEnds == b.stages.recomputedEnds;
   });
 }
 
@@ -378,7 +405,10 @@ PipelinePlanner::Sweep PipelinePlanner::sweep(ArrayRef<PipelineShape> some,
   };
   std::vector<Guessed> list;
   for (const PipelineShape &shape : some) {
-    PipelineGuess guess = guessPipeline(loadsOf(shape));
+    std::optional<PipelineGuess> &known = workedOf(shape).guess;
+    if (!known)
+      known = guessPipeline(loadsOf(shape));
+    PipelineGuess guess = *known;
     list.push_back({&shape,
                     guess,
                     {options.knowsMemory ? std::max(guess.fullness, 1.0) : 1,

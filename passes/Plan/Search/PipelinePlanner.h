@@ -74,6 +74,18 @@ private:
     /// True if a shape that promised to be faster has not fitted.
     bool isShortOfMemory = false;
   };
+  /// What has been worked out for a shape. A trial corrects the estimates of
+  /// its own family, so the next sweep finds most of this unchanged.
+  struct Worked {
+    PipelineCorrections corrections;
+    std::optional<PipelineGuess> guess = {};
+    std::optional<Boundaries> cuts = {};
+    std::optional<PipelineEstimate> estimate = {}, refined = {};
+  };
+  /// This is all that tells two shapes with the same extra savings apart.
+  using ShapeKey = std::tuple<const Division *, const ChainCost *,
+                              const std::vector<int64_t> *, dist::PipelineOrder,
+                              int64_t, int64_t, dist::SyncMethod>;
   /// Shapes whose pipeline ranks have the same stages.
   using Family = std::pair<const Division *, const std::vector<int64_t> *>;
 
@@ -90,6 +102,10 @@ private:
                                   double mostFullness);
   /// Refines the cuts of the best few proposals, and returns the best one.
   Proposal refineBest(std::vector<Proposal> proposals);
+  static ShapeKey keyOf(const PipelineShape &shape);
+  PipelineCorrections correctionsOf(const PipelineShape &shape) const;
+  /// Returns what is known of a shape under its present corrections.
+  Worked &workedOf(const PipelineShape &shape);
   RankLoads loadsOf(const PipelineShape &shape) const;
   /// Whether a proposal has the cuts and settings of one that was lowered.
   bool isKnown(const Proposal &proposal) const;
@@ -115,6 +131,7 @@ private:
   std::vector<PipelineShape> shapes;
   PipelineCorrections corrections;
   std::map<Family, PipelineCorrections> ofFamilies;
+  std::map<ShapeKey, Worked> worked;
   /// True while `smallest` searches.
   bool minimizesMemory = false;
   /// The results of `next` and `smallest` with the present extra savings.

@@ -1,4 +1,5 @@
 partita_add_library(PartitaPipelineOrders
+  Bound.cpp
   CallOrders.cpp
   Clock.cpp
   Folding.cpp

@@ -25,6 +25,7 @@ Clock::Clock(const Problem &problem)
     if (isToUpdate || channel.batches == Batches::last)
       route.first = problem.microBatches - 1;
     route.end = problem.microBatches - (channel.batches == Batches::allButLast);
+    route.arrivals.reserve(problem.microBatches);
     auto indexOfEnd = [&](Fragment end) {
       bool isFused =
           end.kind == Kind::weights && problem.order != Order::zeroBubble;
@@ -87,11 +88,35 @@ void Clock::run(llvm::ArrayRef<Message> messages, std::vector<double> &issued) {
   }
 }
 
+Problem withExactTimes(Problem problem) {
+  llvm::SmallVector<double *> times;
+  for (StageSeconds &stage : problem.stages)
+    times.append({&stage.forward, &stage.backward, &stage.weights});
+  for (Channel &channel : problem.channels)
+    times.append({&channel.seconds, &channel.latency});
+  double longest = 0;
+  for (double *seconds : times) {
+    if (!std::isfinite(*seconds) || *seconds < 0)
+      *seconds = 0;
+    longest = std::max(longest, *seconds);
+  }
+  constexpr int kBits = 24;
+  int exponent = 0;
+  std::frexp(longest, &exponent);
+  for (double *seconds : times)
+    *seconds = std::ldexp(std::round(std::ldexp(*seconds, kBits - exponent)),
+                          exponent - kBits);
+  return problem;
+}
+
 Schedule project(const Problem &problem, llvm::ArrayRef<Entry> order) {
   Clock clock(problem);
   auto ranks = size_t(problem.numRanks());
   Schedule result;
   result.actions.resize(ranks);
+  // Most entries concern one rank or two.
+  for (std::vector<Action> &actions : result.actions)
+    actions.reserve(2 * order.size() / ranks);
   result.mostLive.resize(problem.placement.size());
   std::vector<int64_t> live(problem.placement.size());
   std::vector<double> issued(ranks), busy(ranks);

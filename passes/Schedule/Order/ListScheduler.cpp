@@ -9,6 +9,7 @@
 #include "passes/Schedule/Order/CallOrders.h"
 #include "llvm/ADT/BitVector.h"
 #include "llvm/ADT/STLExtras.h"
+#include <array>
 #include <functional>
 #include <queue>
 
@@ -31,19 +32,22 @@ public:
         limits(limitsOf(problem)), ranks(problem.numRanks()),
         begun(3 * problem.placement.size()), queues(problem.channels.size()),
         hasUnsent(problem.channels.size()), issued(ranks.size()) {
+    idle.fill(llvm::BitVector(ranks.size()));
     for (auto [i, rank] : llvm::enumerate(ranks)) {
+      setIdle(int64_t(i), true);
       rank.fragments = fragmentsOf(problem, int64_t(i));
       for (Fragment fragment : rank.fragments)
         rank.work += clock.secondsOf(fragment.kind, fragment.stage);
       remaining += int64_t(rank.fragments.size()) * problem.microBatches;
     }
-    order.reserve(2 * remaining);
     for (size_t i = 0; i < queues.size(); ++i) {
       const Clock::Route &route = clock.route(int64_t(i));
       remaining += route.end - route.first;
       ranks[route.sender].channels.push_back(int64_t(i));
       ranks[route.receiver].channels.push_back(int64_t(i));
+      queues[i].ready.reserve(problem.microBatches);
     }
+    order.reserve(remaining);
   }
 
   std::optional<std::vector<Entry>> run() {
@@ -108,8 +112,6 @@ private:
     double work = 0;
     size_t numBegun = 0;
     std::optional<Call> running;
-    /// True if it can call nothing before another of its messages begins.
-    bool isStuck = false;
     Port out, in;
     /// Ranks that the chosen messages connect form a tree through `parent`. The
     /// root says whether one of those messages cannot begin yet.
@@ -238,21 +240,28 @@ private:
     });
   }
 
+  void setIdle(int64_t rank, bool isIdle) {
+    idle[clock.streams(rank).hasCollectives][rank] = isIdle;
+  }
+
   void beginCalls(bool withCollectives) {
-    for (auto [i, rank] : llvm::enumerate(ranks)) {
-      const Clock::Streams &streams = clock.streams(int64_t(i));
-      if (rank.running || rank.isStuck ||
-          streams.hasCollectives != withCollectives ||
-          (withCollectives && streams.comm > now))
+    for (unsigned i : idle[withCollectives].set_bits()) {
+      Rank &rank = ranks[i];
+      const Clock::Streams &streams = clock.streams(i);
+      if (withCollectives && streams.comm > now)
         continue;
       std::optional<Call> call = nextCall(i);
-      rank.isStuck = !call && llvm::all_of(rank.channels, [&](int64_t each) {
-        const Clock::Route &route = clock.route(each);
-        return route.arrivals.empty() || route.arrivals.back() <= now;
-      });
-      if (!call || (withCollectives && waitsForPeer(int64_t(i), *call)))
+      // Such a rank can call nothing before another of its messages begins.
+      if (!call && llvm::all_of(rank.channels, [&](int64_t each) {
+            const Clock::Route &route = clock.route(each);
+            return route.arrivals.empty() || route.arrivals.back() <= now;
+          }))
+        setIdle(i, false);
+      if (!call || (withCollectives && waitsForPeer(i, *call)))
         continue;
       clock.run(*call, now);
+      setIdle(i, false);
+      callEnds.emplace(streams.compute, i);
       rank.running = call;
       ++rank.numBegun;
       ++begun[Clock::indexOf(call->kind, call->stage)];
@@ -266,9 +275,10 @@ private:
   }
 
   void endCalls() {
-    for (auto [i, rank] : llvm::enumerate(ranks)) {
-      if (!rank.running || clock.streams(int64_t(i)).compute > now)
-        continue;
+    // The end of each call is an event, so these all end now, by their ranks.
+    for (; !callEnds.empty() && callEnds.top().first <= now; callEnds.pop()) {
+      Rank &rank = ranks[callEnds.top().second];
+      setIdle(callEnds.top().second, true);
       for (int64_t channel : clock.channelsFrom(*rank.running))
         queues[channel].numEnded = queues[channel].ready.size();
       order.push_back({*rank.running, {}});
@@ -297,10 +307,14 @@ private:
     llvm::sort(candidates, [](const Candidate &a, const Candidate &b) {
       return std::tie(a.ready, a.channel) < std::tie(b.ready, b.channel);
     });
-    for (auto [i, rank] : llvm::enumerate(ranks)) {
-      rank.out = rank.in = {};
-      rank.parent = int64_t(i);
-      rank.isHeld = false;
+    for (const Candidate &candidate : candidates) {
+      const Clock::Route &route = clock.route(candidate.channel);
+      for (int64_t i : {route.sender, route.receiver}) {
+        Rank &rank = ranks[i];
+        rank.out = rank.in = {};
+        rank.parent = i;
+        rank.isHeld = false;
+      }
     }
     llvm::SmallVector<Message, 4> messages;
     for (const Candidate &candidate : candidates) {
@@ -330,16 +344,24 @@ private:
     llvm::sort(messages, [](const Message &a, const Message &b) {
       return a.channel < b.channel;
     });
-    issued.assign(ranks.size(), now);
+    for (const Message &message : messages) {
+      const Clock::Route &route = clock.route(message.channel);
+      issued[route.sender] = issued[route.receiver] = now;
+    }
     clock.run(messages, issued);
     // A call may have waited for one of these messages to begin.
     events.push(now);
+    double latest = now;
     for (const Message &message : messages) {
       const Clock::Route &route = clock.route(message.channel);
-      ranks[route.sender].isStuck = ranks[route.receiver].isStuck = false;
-      events.push(clock.streams(route.sender).comm);
-      events.push(clock.streams(route.receiver).comm);
-      events.push(route.arrivals.back());
+      for (int64_t rank : {route.sender, route.receiver})
+        setIdle(rank, !ranks[rank].running);
+      // These times are mostly equal, and one event serves them all.
+      for (double time :
+           {clock.streams(route.sender).comm,
+            clock.streams(route.receiver).comm, route.arrivals.back()})
+        if (std::exchange(latest, time) != time)
+          events.push(time);
       hasUnsent[message.channel] =
           route.arrivals.size() < queues[message.channel].ready.size();
     }
@@ -358,8 +380,15 @@ private:
   std::vector<Queue> queues;
   /// By channel, whether a call has begun whose message has not.
   llvm::BitVector hasUnsent;
+  /// These ranks run no call and may be able to begin one. The second set has
+  /// those with collectives.
+  std::array<llvm::BitVector, 2> idle;
   std::vector<double> issued;
-  std::priority_queue<double, std::vector<double>, std::greater<>> events;
+  template <typename T>
+  using EarliestFirst = std::priority_queue<T, std::vector<T>, std::greater<>>;
+  EarliestFirst<double> events;
+  /// This has the end and the rank of each running call.
+  EarliestFirst<std::pair<double, int64_t>> callEnds;
   double now = 0;
   /// The calls and messages that are not yet in `order`.
   int64_t remaining = 0;
