@@ -42,6 +42,17 @@ MicroBatches microBatchesOf(ArrayRef<int64_t> shares, ArrayRef<int64_t> sizes,
       std::accumulate(shares.begin(), shares.end(), int64_t(0)), batches.sizes);
 }
 
+/// Whether two ranks keep the same bytes of state.
+template <typename RankState>
+bool haveEqualState(const RankState &a, const RankState &b) {
+  auto figuresOf = [](const RankState &rank) {
+    const auto &[read, master, gradients, optimizer, frozen] = rank.held;
+    return std::tie(read, master, gradients, optimizer, frozen, rank.shards,
+                    rank.stateShare);
+  };
+  return figuresOf(a) == figuresOf(b);
+}
+
 } // namespace
 
 SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
@@ -114,11 +125,19 @@ std::vector<double> SetupCost::ownerShares(Axes axes) const {
 
 void SetupCost::addMemory(size_t set, const StatePlacements &placements,
                           ArrayRef<double> shares) {
-  for (auto [rank, kind, share] :
-       llvm::zip(ranks, footprint.kindOfRank, shares)) {
-    const WeightBytes &bytes = footprint.kinds[kind].weights[set];
-    rank.held += bytesOnRank(bytes, placements, share);
-    if (double sharded = StateCost(bytes, placements).sharded; sharded > 0) {
+  WeightBytes held;
+  double sharded = 0;
+  for (auto [i, rank, kind, share] :
+       llvm::enumerate(ranks, footprint.kindOfRank, shares)) {
+    // Most ranks are like the one before.
+    if (i == 0 || kind != footprint.kindOfRank[i - 1] ||
+        share != shares[i - 1]) {
+      const WeightBytes &bytes = footprint.kinds[kind].weights[set];
+      held = bytesOnRank(bytes, placements, share);
+      sharded = StateCost(bytes, placements).sharded;
+    }
+    rank.held += held;
+    if (sharded > 0) {
       rank.shards += sharded * share;
       rank.stateShare = share;
     }
@@ -252,7 +271,15 @@ double SetupCost::freeBytes(size_t rank, int64_t samples) const {
 std::vector<int64_t> SetupCost::largestMicroBatches(int64_t limit,
                                                     bool withShards) const {
   std::vector<int64_t> most(footprint.kindOfShard.size(), limit);
+  int64_t before = -1, after = -1;
   for (auto [rank, shard] : llvm::enumerate(footprint.shardOfRank)) {
+    // A rank like the one before lowers the same limit by as much.
+    if (std::exchange(before, most[shard]) == most[shard] && rank > 0 &&
+        footprint.kindOfRank[rank] == footprint.kindOfRank[rank - 1] &&
+        haveEqualState(ranks[rank], ranks[rank - 1])) {
+      most[shard] = after;
+      continue;
+    }
     auto fits = [&, rank = rank](int64_t samples) {
       return freeBytes(rank, samples) + kRounding >=
              (withShards ? shardBytes(rank) : 0);
@@ -261,6 +288,7 @@ std::vector<int64_t> SetupCost::largestMicroBatches(int64_t limit,
       most[shard] =
           *llvm::partition_point(llvm::seq<int64_t>(1, most[shard] + 1), fits) -
           1;
+    after = most[shard];
   }
   return most;
 }
@@ -303,8 +331,21 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
   // When the last rank ends its micro-steps, and begins its last backward pass.
   double end = 0, backward = 0, microStep = 0, lastStep = 0, trips = 0;
   double updateWait = 0;
+  auto workOf = [&](size_t rank) {
+    size_t shard = footprint.shardOfRank[rank];
+    return std::tie(footprint.kindOfRank[rank], footprint.kindOfShard[shard],
+                    batches.sizes[shard], batches.last[shard],
+                    batches.trips[shard]);
+  };
+  made.ranks.reserve(ranks.size());
   for (auto [rank, index, shard] :
        llvm::enumerate(footprint.kindOfRank, footprint.shardOfRank)) {
+    // A rank like the one before has the same load, and raises no maximum.
+    if (rank > 0 && workOf(rank) == workOf(rank - 1) &&
+        haveEqualState(ranks[rank], ranks[rank - 1])) {
+      made.ranks.push_back(made.ranks.back());
+      continue;
+    }
     int64_t size = batches.sizes[shard], last = batches.last[shard];
     double full = double(batches.trips[shard]);
     auto secondsOf = [&, kind = index](const allocation::TimeCurve &curve,
