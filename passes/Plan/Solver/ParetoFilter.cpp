@@ -31,28 +31,21 @@ void ParetoFilter::add(const Amounts &amounts) {
 
 const std::vector<uint32_t> &ParetoFilter::keep() {
   std::sort(keys.begin(), keys.end());
-  // What comes first is not beaten by what follows. Whether it was beaten
-  // before, the least memory says of those that have no more overlapped
-  // seconds: a binary indexed tree of minima by their rank (Fenwick, "A new
-  // data structure for cumulative frequency tables", Software: Practice and
-  // Experience 24, 1994).
-  ranks.clear();
-  for (const Key &key : keys)
-    ranks.push_back(key.overlapped);
-  std::sort(ranks.begin(), ranks.end());
-  ranks.erase(std::unique(ranks.begin(), ranks.end()), ranks.end());
-  minima.assign(ranks.size() + 1, std::numeric_limits<double>::infinity());
+  // No key is beaten by a later one. The earlier ones that can beat it form a
+  // staircase, on which memory falls as overlapped seconds grow.
+  stairs.clear();
   kept.clear();
   for (const Key &key : keys) {
-    size_t rank = std::lower_bound(ranks.begin(), ranks.end(), key.overlapped) -
-                  ranks.begin() + 1;
-    bool beaten = false;
-    for (size_t i = rank; i > 0 && !beaten; i &= i - 1)
-      beaten = minima[i] <= key.memory;
-    if (beaten)
+    auto step =
+        std::partition_point(stairs.begin(), stairs.end(), [&](Step each) {
+          return each.overlapped <= key.overlapped;
+        });
+    if (step != stairs.begin() && std::prev(step)->memory <= key.memory)
       continue;
-    for (size_t i = rank; i <= ranks.size(); i += i & (~i + 1))
-      minima[i] = std::min(minima[i], key.memory);
+    auto lower = std::find_if(step, stairs.end(), [&](Step each) {
+      return each.memory < key.memory;
+    });
+    stairs.insert(stairs.erase(step, lower), {key.overlapped, key.memory});
     kept.push_back(key.index);
   }
   return kept;

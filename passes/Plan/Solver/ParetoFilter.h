@@ -24,8 +24,7 @@ public:
   void clear() { keys.clear(); }
   void add(const Amounts &amounts);
   /// Which of the amounts added since clear() no other ones beat or equal in
-  /// all three, in the order of serial seconds; of equal ones the first. Takes
-  /// n log n steps for n of them.
+  /// all three, in the order of serial seconds; of equal ones the first.
   const std::vector<uint32_t> &keep();
 
 private:
@@ -34,8 +33,11 @@ private:
     uint32_t index;
     bool operator<(const Key &other) const;
   };
+  struct Step {
+    double overlapped, memory;
+  };
   std::vector<Key> keys;
-  std::vector<double> ranks, minima;
+  std::vector<Step> stairs;
   std::vector<uint32_t> kept;
 };
 
