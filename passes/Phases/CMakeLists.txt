@@ -1,5 +1,6 @@
 partita_add_passes(Phases
   Configure.cpp
+  DebugOutput.cpp
   Inspection.cpp
   PhaseFlags.cpp
   PinnedRewrites.cpp

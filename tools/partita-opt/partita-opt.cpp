@@ -14,6 +14,7 @@
 #include "mlir/Pass/PassInstrumentation.h"
 #include "mlir/Support/FileUtilities.h"
 #include "mlir/Tools/mlir-opt/MlirOptMain.h"
+#include "passes/Phases/DebugOutput.h"
 #include "passes/Phases/Pipelines.h"
 #include "test/lib/Faults/Passes.h"
 #include "llvm/Support/InitLLVM.h"
@@ -43,6 +44,7 @@ int main(int argc, char **argv) {
   partita::registerAllPartitaDialects(registry);
   partita::registerAllPartitaPasses();
   partita::registerFaultsPasses();
+  partita::registerDebugOnlyOption();
   auto [inputName, outputName] = registerAndParseCLIOptions(
       argc, argv, "Partita's pass driver\n", registry);
   const auto given = MlirOptMainConfig::createFromCLOptions();

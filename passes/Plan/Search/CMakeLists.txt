@@ -8,11 +8,13 @@ partita_add_passes(PlanSearch
   Finalists.cpp
   GivenSplits.cpp
   GossipSearch.cpp
+  Log.cpp
   Lowered.cpp
   PipelineCandidate.cpp
   PipelinePlanner.cpp
   PipelineSearch.cpp
   Planner.cpp
+  Progress.cpp
   Recipes.cpp
   Refinement.cpp
   Remedy.cpp

@@ -7,6 +7,7 @@
 
 #include "passes/Plan/Search/DeviceChoice.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Plan/Search/Log.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -213,8 +214,18 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
   std::optional<Subset> winner;
   for (const Subset &subset : subsets) {
     double limit = best.chosen.fits ? best.chosen.seconds() : HUGE_VAL;
-    if (fused * subset.leastSeconds > kSlack * limit ||
-        (subset.isDominated ? ofDominated : budget)-- <= 0)
+    bool isTooSlow = fused * subset.leastSeconds > kSlack * limit;
+    bool isDropped =
+        isTooSlow || (subset.isDominated ? ofDominated : budget)-- <= 0;
+    LLVM_DEBUG({
+      llvm::dbgs() << (isDropped ? "dropped" : "searching") << " the devices ";
+      llvm::interleaveComma(subset.problem.constraints.devices, llvm::dbgs());
+      if (isDropped)
+        llvm::dbgs() << (isTooSlow ? ": they compute too slowly"
+                                   : ": the budget of subsets is spent");
+      llvm::dbgs() << '\n';
+    });
+    if (isDropped)
       continue;
     FailureOr<PlanResult> result = search(subset.problem, best.chosen);
     if (failed(result))

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Finalists.h"
+#include "passes/Plan/Search/Log.h"
 #include "passes/Plan/Search/Refinement.h"
 
 using namespace mlir;
@@ -169,16 +170,25 @@ std::vector<Candidate> Finalists::compare(PlanResult &result) {
   std::vector<Candidate *> finalists = {&result.chosen};
   auto add = [&](Candidate &candidate) {
     if (candidate.fits && int64_t(finalists.size()) < budget)
-      finalists.push_back(&candidate);
+      return finalists.push_back(&candidate);
+    LLVM_DEBUG(llvm::dbgs()
+               << "dropped " << figuresOf(candidate)
+               << (candidate.fits ? ": the budget of trials is spent\n"
+                                  : "\n"));
   };
   llvm::for_each(result.baselines, add);
   // Estimates are not so wrong that a plan this much slower could win. Recipes
   // stand for the other plans that have shares and savings.
   constexpr double kHopeless = 1.5;
-  for (Candidate &other : result.others)
-    if (!other.isAllocated &&
-        other.estimate.seconds <= kHopeless * result.chosen.estimate.seconds)
+  for (Candidate &other : result.others) {
+    if (other.isAllocated)
+      continue;
+    if (other.estimate.seconds <= kHopeless * result.chosen.estimate.seconds)
       add(other);
+    else
+      LLVM_DEBUG(llvm::dbgs() << "dropped " << figuresOf(other)
+                              << ": far behind the best estimate\n");
+  }
   size_t contenders = finalists.size();
   // Reports compare these with the winner.
   for (Candidate &other : result.allocations)
@@ -244,6 +254,11 @@ void Finalists::choose(std::vector<Candidate> measured, double limit,
       --tuned;
     }
   sort();
+  LLVM_DEBUG({
+    for (const Candidate &each : measured)
+      llvm::dbgs() << "finalist " << figuresOf(each) << ", score "
+                   << stepText(each.score(found.worthwhile)) << '\n';
+  });
   noteBaselines(measured, result);
   notePlansByHand(measured, result);
   result.chosen = std::move(measured.front());
@@ -261,6 +276,9 @@ Finalists::select(StepPlanner &planner,
   if (budgetFor(first) < 2 && !result.isShortOfMemory && !trials.knows(first) &&
       (!knowsMemory ||
        (first.fits && fitsWith(first, kDoubt) && !isShortened(first)))) {
+    LLVM_DEBUG(
+        llvm::dbgs()
+        << "no trials: the step is too large, so the estimate decides\n");
     rival(first);
     return result;
   }

@@ -7,6 +7,8 @@
 
 #include "passes/Plan/Search/PipelineSearch.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Plan/Search/Log.h"
+#include "passes/Plan/Search/Progress.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -90,9 +92,13 @@ private:
       double bound =
           best ? std::min(kWorthwhile * best->seconds(), limit) : limit / kLuck;
       bound /= extra.surcharge();
+      Progress::note("cutting pipelines");
       std::optional<Candidate> next = planner.next(bound);
-      if (!next)
+      if (!next) {
+        LLVM_DEBUG(llvm::dbgs() << "no further pipeline promises to beat "
+                                << stepText(bound) << '\n');
         return;
+      }
       const PipeRankLoad &fullest = fullestOf(*next);
       bool mayFit =
           next->fits ||
@@ -101,6 +107,10 @@ private:
                    (fullest.memory - fullest.persistent) / kMemoryDoubt <=
                fullest.capacity);
       if (!mayFit || next->estimate.seconds >= bound) {
+        LLVM_DEBUG(llvm::dbgs()
+                   << "dropped " << figuresOf(*next)
+                   << (mayFit ? ": it has to beat " + stepText(bound) : "")
+                   << '\n');
         if (!last)
           last = std::move(next);
         return;
@@ -244,8 +254,11 @@ std::optional<Candidate> tryStages(ModuleOp trained, const FoundPlan &found,
   double duplication =
       std::max(1.0, rival.estimate.compute * speed /
                         double(std::max<int64_t>(graph.batch, 1)));
-  if ((1 + kLeastOverhead) * busySecondsOf(rival) / duplication >= limit)
+  if ((1 + kLeastOverhead) * busySecondsOf(rival) / duplication >= limit) {
+    LLVM_DEBUG(llvm::dbgs() << "no pipelines: " << labelOf(rival)
+                            << " waits too little for stages to gain\n");
     return std::nullopt;
+  }
   PipelinePlanner planner(stepIn(trained), graph, *found.machine, problem, {});
   return PipelineSelection(planner, problem, finalists, trials).run(limit);
 }

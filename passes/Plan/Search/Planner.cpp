@@ -11,6 +11,8 @@
 
 #include "passes/Plan/Search/Planner.h"
 #include "passes/Plan/Request/PlanRequest.h"
+#include "passes/Plan/Search/Log.h"
+#include "passes/Plan/Search/Progress.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Parallel.h"
@@ -299,6 +301,9 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
   const StepGraph &graph = problems.front()->step();
   PlanResult result;
   result.grids = int(problems.size());
+  Progress::note("pricing the splits of all layers");
+  LLVM_DEBUG(llvm::dbgs() << "searching the splits of " << problems.size()
+                          << " grids of " << options.ranks << " ranks\n");
   // Most of a short search is pricing options, which grids do not share.
   llvm::parallelFor(0, problems.size(),
                     [&](size_t i) { problems[i]->problem(); });
@@ -316,9 +321,15 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
       uniform.grid && uniform.fits ? uniform.estimate.seconds : HUGE_VAL;
   double solverBound = HUGE_VAL;
   for (auto [bound, index] : order) {
-    if (bound >= known)
-      break;
     const std::shared_ptr<GridProblem> &problem = problems[index];
+    if (bound >= known) {
+      LLVM_DEBUG(llvm::dbgs()
+                 << "dropped the grid " << problem->shape().text()
+                 << ": its lower bound is " << stepText(bound)
+                 << ", and a known plan takes " << stepText(known) << '\n');
+      continue;
+    }
+    Progress::note("solving the grid " + problem->shape().text());
     search::EliminationOptions limits =
         limitsOf(problem->problem(), problems.size());
     search::Solution solution, serial;
@@ -346,6 +357,7 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
       if (ofGrid.fits)
         known = std::min(known, ofGrid.estimate.seconds);
     }
+    LLVM_DEBUG(llvm::dbgs() << "candidate " << figuresOf(ofGrid) << '\n');
     if (isBetter(ofGrid, best))
       std::swap(ofGrid, best);
     if (ofGrid.grid)
@@ -373,6 +385,7 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
   for (const Candidate &baseline : {dataParallel, modelParallel, uniform}) {
     if (!baseline.grid)
       continue;
+    LLVM_DEBUG(llvm::dbgs() << "baseline " << figuresOf(baseline) << '\n');
     result.baselines.push_back(baseline);
     if (isBetter(baseline, best))
       best = baseline;
@@ -382,6 +395,8 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
                      dataParallel.estimate.seconds <=
                          best.estimate.seconds * (1 + options.worthwhile);
   result.chosen = staysSimple ? dataParallel : best;
+  LLVM_DEBUG(llvm::dbgs() << "best estimate " << figuresOf(result.chosen)
+                          << '\n');
   llvm::stable_sort(result.others, isBetter);
   return {std::move(result), std::move(best)};
 }

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Refinement.h"
+#include "passes/Plan/Search/Log.h"
 
 #include <numeric>
 
@@ -262,6 +263,8 @@ void Refinement::findOneThatFits(ExtraSavings extra) {
       left -= tryNext(*entry);
       continue;
     }
+    LLVM_DEBUG(llvm::dbgs() << "dropped " << figuresOf(candidateOf(*entry))
+                            << ": it cannot fit\n");
     entry->isDone = true;
     if (!leanest ||
         (!(leanest->extra == extra) && next.fullness < leanest->fullness()))
@@ -318,11 +321,21 @@ void Refinement::improve(ExtraSavings extra, double limit, int64_t budget) {
     least *= entry->isTimed ? kLeastTimed : kLeastUntimed;
     // A plan that would offload nothing has had its turn without offloading.
     bool isRepeated = extra.offloads && !next.usesHostMemory();
-    if (isRepeated || scoreOf(*entry, least) >= limit)
-      entry->isDone = true;
-    else
+    if (!isRepeated && scoreOf(*entry, least) < limit) {
       budget -= tryNext(*entry);
+      continue;
+    }
+    LLVM_DEBUG(llvm::dbgs()
+               << "dropped " << labelOf(candidateOf(*entry))
+               << (isRepeated ? ": it would offload nothing"
+                              : ": it scores at least " +
+                                    stepText(scoreOf(*entry, least)) +
+                                    ", and has to beat " + stepText(limit))
+               << '\n');
+    entry->isDone = true;
   }
+  if (budget <= 0)
+    LLVM_DEBUG(llvm::dbgs() << "the budget of trials for recipes is spent\n");
   if (extra.empty())
     tryNearMisses(limit);
 }

@@ -11,6 +11,7 @@
 #include "passes/Plan/Request/Pins.h"
 #include "passes/Plan/Search/DeviceChoice.h"
 #include "passes/Plan/Search/GossipSearch.h"
+#include "passes/Plan/Search/Log.h"
 #include "passes/Plan/Search/PipelineSearch.h"
 #include "passes/Plan/Search/Savings.h"
 #include "passes/Recompute/Recomputation.h"
@@ -219,8 +220,11 @@ bool Selection::confirmWinner() {
   PlanResult &result = found.result;
   double before = result.chosen.seconds();
   bool wasExtrapolated = result.chosen.isExtrapolated;
-  if (!finalists->confirm(result.chosen))
+  if (!finalists->confirm(result.chosen)) {
+    LLVM_DEBUG(llvm::dbgs() << "dropped " << labelOf(result.chosen)
+                            << ": its whole program does not fit\n");
     return false;
+  }
   if (!wasExtrapolated)
     return true;
   // The plans that reports set beside the winner were extrapolated as it was,
@@ -277,6 +281,7 @@ FailureOr<FoundPlan> Selection::search() {
   }
   // Later passes verify the plan too, but cannot blame the search.
   const Candidate &chosen = found.result.chosen;
+  LLVM_DEBUG(llvm::dbgs() << "winner " << figuresOf(chosen) << '\n');
   if (chosen.scheduledSeconds && !chosen.isExtrapolated &&
       finalists->budgetFor(chosen) > 1)
     trials->verify(chosen);

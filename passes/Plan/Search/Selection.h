@@ -16,6 +16,7 @@
 #define PARTITA_PASSES_PLAN_SEARCH_SELECTION_H
 
 #include "passes/Plan/Search/Finalists.h"
+#include "passes/Plan/Search/Progress.h"
 
 #include <chrono>
 
@@ -94,6 +95,7 @@ private:
   const Lowering &lowering;
   std::chrono::steady_clock::time_point begin =
       std::chrono::steady_clock::now();
+  Progress progress{context};
 
   PlannerOptions problem;
   FoundPlan found;

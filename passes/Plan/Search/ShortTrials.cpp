@@ -7,6 +7,7 @@
 
 #include "passes/Plan/Search/ShortTrials.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Plan/Search/Log.h"
 #include "passes/Plan/Search/RepeatedBlocks.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -83,6 +84,7 @@ std::vector<Candidate *>
 ShortTrials::simulate(ArrayRef<Candidate *> candidates) {
   std::vector<Candidate> copies(llvm::make_pointee_range(candidates).begin(),
                                 llvm::make_pointee_range(candidates).end());
+  int known = trials().simulated();
   for (Step &step : steps)
     step.trials->simulate(llvm::to_vector(llvm::make_pointer_range(copies)));
   std::vector<Candidate *> failed;
@@ -95,6 +97,8 @@ ShortTrials::simulate(ArrayRef<Candidate *> candidates) {
     }
     extrapolate(*few, *more, *each).describe(*each, machine);
     each->isExtrapolated = true;
+    if (trials().simulated() > known)
+      LLVM_DEBUG(llvm::dbgs() << "trial " << figuresOf(*each) << '\n');
   }
   return failed;
 }

@@ -13,6 +13,8 @@
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "passes/Plan/Apply/ApplyPlan.h"
 #include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Search/Log.h"
+#include "passes/Plan/Search/Progress.h"
 #include "passes/Plan/Search/Savings.h"
 #include "passes/Verify/Passes.h"
 #include "llvm/ADT/ScopeExit.h"
@@ -91,7 +93,7 @@ void Trials::simulate(ArrayRef<Candidate *> candidates) {
 }
 
 bool Trials::confirm(Candidate &candidate) {
-  auto known = plans.find(plan::planAsJson(withoutBuckets(candidate)));
+  auto known = plans.find(keyOf(candidate));
   bool lackedFunctions = known != plans.end() && !known->second.isComplete;
   if (lackedFunctions)
     plans.erase(known);
@@ -122,44 +124,68 @@ void Trials::simulate(ArrayRef<Candidate *> candidates, bool isComplete) {
           !function || function.getName() == "step")
         body.push_back(op.clone());
   }
-  SmallVector<Candidate *> newPlans, newSchedules;
+  struct Entry {
+    Candidate *candidate;
+    Trial *trial;
+    Schedule *schedule;
+    bool isNew;
+  };
+  SmallVector<Entry> all, newPlans, newSchedules;
   for (Candidate *each : candidates) {
-    auto [it, isNew] =
-        plans.try_emplace(plan::planAsJson(withoutBuckets(*each)));
+    auto [trial, isNewPlan] = plans.try_emplace(keyOf(*each));
+    auto [schedule, isNew] =
+        trial->second.schedules.try_emplace(each->bucketBytes);
+    all.push_back({each, &trial->second, &schedule->second, isNew});
+    if (isNewPlan)
+      newPlans.push_back(all.back());
     if (isNew)
-      newPlans.push_back(each);
-    if (it->second.schedules.try_emplace(each->bucketBytes).second)
-      newSchedules.push_back(each);
+      newSchedules.push_back(all.back());
   }
-  parallelForEach(context, newPlans, [&](Candidate *each) {
-    Trial &trial = trialOf(*each);
+  if (!newSchedules.empty())
+    Progress::note("trying " + labelOf(*newSchedules.front().candidate));
+  parallelForEach(context, newPlans, [&](const Entry &entry) {
+    const Candidate &each = *entry.candidate;
+    Trial &trial = *entry.trial;
     // A plan that fills its devices is better lowered once than confirmed
     // later.
     constexpr double kNearlyFull = 0.9;
-    trial.isComplete = isComplete || ((each->given || !each->stages.empty()) &&
-                                      each->fullness() > kNearlyFull);
-    trial.partitioned = partition(*each, trial.isComplete ? trained : *step);
+    trial.isComplete = isComplete || ((each.given || !each.stages.empty()) &&
+                                      each.fullness() > kNearlyFull);
+    trial.partitioned = partition(each, trial.isComplete ? trained : *step);
   });
-  parallelForEach(context, newSchedules,
-                  [&](Candidate *each) { measure(*each); });
+  parallelForEach(context, newSchedules, [&](const Entry &entry) {
+    measure(*entry.candidate, *entry.trial, *entry.schedule);
+  });
   count += int(newSchedules.size());
-  for (Candidate *each : newSchedules) {
-    reportBug(*each, scheduleOf(*each).lowered);
-    if (const auto &outcome = outcomeOf(*each);
+  for (const Entry &entry : newSchedules) {
+    reportBug(*entry.candidate, entry.schedule->lowered);
+    if (const auto &outcome = entry.schedule->outcome;
         options.verifiesAll && outcome && outcome->seconds)
-      verify(*each);
+      verify(*entry.candidate);
   }
-  for (Candidate *each : candidates) {
-    each->scheduledSeconds.reset();
-    each->isExtrapolated = false;
-    each->arenas.clear();
-    if (const auto &outcome = outcomeOf(*each))
-      outcome->describe(*each, machine);
+  for (const Entry &entry : all) {
+    Candidate &each = *entry.candidate;
+    each.scheduledSeconds.reset();
+    each.isExtrapolated = false;
+    each.arenas.clear();
+    const auto &outcome = entry.schedule->outcome;
+    if (outcome)
+      outcome->describe(each, machine);
+    // The trials of short steps are logged when they have been extrapolated.
+    if (!entry.isNew || isShortened)
+      continue;
+    if (outcome)
+      LLVM_DEBUG(llvm::dbgs() << "trial " << figuresOf(each) << '\n');
+    else
+      LLVM_DEBUG(llvm::dbgs() << "dropped " << labelOf(each) << ": "
+                              << entry.schedule->lowered.error << '\n');
   }
 }
 
 bool Trials::knows(const Candidate &candidate) const {
-  auto trial = plans.find(plan::planAsJson(withoutBuckets(candidate)));
+  if (plans.empty())
+    return false;
+  auto trial = plans.find(keyOf(candidate));
   return trial != plans.end() &&
          trial->second.schedules.count(candidate.bucketBytes);
 }
@@ -241,10 +267,10 @@ Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
   return made;
 }
 
-void Trials::measure(const Candidate &candidate) {
-  Schedule &made = scheduleOf(candidate);
+void Trials::measure(const Candidate &candidate, const Trial &trial,
+                     Schedule &made) {
   Lowered &lowered = made.lowered;
-  lowered = schedule(candidate, trialOf(candidate).partitioned.clone());
+  lowered = schedule(candidate, trial.partitioned.clone());
   // The search has chosen nothing that could be to blame in a given plan.
   lowered.isRefused |= candidate.given && !lowered.error.empty();
   if (!lowered.error.empty())

@@ -98,8 +98,12 @@ private:
                ? *candidate.given
                : candidate.grid->planOf(candidate.choice, candidate.setup);
   }
+  /// This writes out the whole plan, which is slow for a deep model.
+  static std::string keyOf(const Candidate &candidate) {
+    return plan::planAsJson(withoutBuckets(candidate));
+  }
   Trial &trialOf(const Candidate &candidate) {
-    return plans.at(plan::planAsJson(withoutBuckets(candidate)));
+    return plans.at(keyOf(candidate));
   }
   Schedule &scheduleOf(const Candidate &candidate) {
     return trialOf(candidate).schedules.at(candidate.bucketBytes);
@@ -109,7 +113,7 @@ private:
   Lowered apply(const Candidate &candidate, mlir::ModuleOp from) const;
   Lowered partition(const Candidate &candidate, mlir::ModuleOp from) const;
   Lowered schedule(const Candidate &candidate, Lowered made) const;
-  void measure(const Candidate &candidate);
+  void measure(const Candidate &candidate, const Trial &trial, Schedule &made);
   mlir::InFlightDiagnostic emitErrorAt(const Lowered &lowered) const;
   void reportBug(const Candidate &candidate, const Lowered &lowered);
 
