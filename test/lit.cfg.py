@@ -123,6 +123,8 @@ if nvcc:
     config.substitutions.append(("%nvcc", nvcc))
 if lit.util.pythonize_bool(config.partita_all_architectures):
     config.available_features.add("all-architectures")
+if lit.util.pythonize_bool(config.partita_assertions):
+    config.available_features.add("assertions")
 if os.path.exists("/dev/nvidia0"):
     config.available_features.add("gpu")
 

@@ -7,6 +7,7 @@
 
 #include "passes/Phases/PhaseFlags.h"
 #include "mlir/Pass/PassRegistry.h"
+#include "passes/Phases/DebugOutput.h"
 #include "passes/Plan/Request/OptionBinder.h"
 #include "passes/Plan/Request/PlanFlags.h"
 #include "runtime/text/Quantity.h"
@@ -110,11 +111,15 @@ void bindScheduleOptions(CommandLine &line, PipelineOptions &options) {
              options.overlapHalos);
 }
 
+static void registerPassesOnce() {
+  static std::once_flag once;
+  std::call_once(once, registerAllPartitaPasses);
+}
+
 void bindInspectionOptions(CommandLine &line, Inspection &inspection) {
   auto addPassTo = [](std::vector<std::string> &passes) {
     return [&passes](StringRef given) {
-      static std::once_flag once;
-      std::call_once(once, registerAllPartitaPasses);
+      registerPassesOnce();
       passes.push_back(given.str());
       return mlir::PassInfo::lookup(given)
                  ? ""
@@ -137,6 +142,14 @@ void bindInspectionOptions(CommandLine &line, Inspection &inspection) {
       .repeatable();
   line.toggle("--mlir-timing", "print how long each phase and pass took",
               inspection.timesPasses);
+  line.option("--debug-only", "PASS",
+              "print the decisions of this pass, for example those of the "
+              "search with partita-auto-plan; may be repeated",
+              [](const std::string &given) {
+                registerPassesOnce();
+                return enableDebugOutput(given);
+              })
+      .repeatable();
 }
 
 void bindPhaseOptions(CommandLine &line, Phase phase,

@@ -207,6 +207,7 @@ IRRELEVANT = {
     "--mlir-print-ir-after": "changes only messages",
     "--mlir-print-ir-before": "changes only messages",
     "--mlir-timing": "changes only messages",
+    "--debug-only": "changes only messages",
     "--unproven": "must not be needed",
     "--quiet": "changes only messages",
     "--verbose": "changes only messages",

@@ -27,6 +27,7 @@
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/PlanWriter.h"
+#include "passes/Plan/Search/Progress.h"
 #include "passes/Train/Probabilities.h"
 #include "passes/Verify/ScheduleChecks.h"
 #include "runtime/text/Quantity.h"
@@ -142,6 +143,8 @@ std::string Compilation::fitToGpus(bool builds) {
 
 int Compilation::run(const frontend::Model &model) {
   module = *model.module;
+  if (quiet)
+    planner::Progress::silence();
   const std::string &input = operands.front();
   Phase done = phaseOf(module);
   Phase last = emit == "plan-file" ? Phase::plan
