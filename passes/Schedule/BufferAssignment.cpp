@@ -13,8 +13,10 @@
 #include "dialects/Dist/IR/Offload.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/HostResults.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "passes/Schedule/ArenaPlanner.h"
 #include "passes/Schedule/Fragments.h"
+#include "runtime/text/Quantity.h"
 
 using namespace mlir;
 using namespace partita;
@@ -624,4 +626,23 @@ int64_t FunctionMemory::offsetOf(int id) const {
   if (storage.group >= 0)
     return groups[storage.group].offset + storage.groupOffset;
   return storage.offset;
+}
+
+LogicalResult partita::verifyArenas(ModuleOp module) {
+  for (auto rankClass : module.getOps<spmd::ClassOp>()) {
+    uint64_t arena = rankClass.getArenaBytes().value_or(0);
+    if (arena < uint64_t(spmd::kHostArena))
+      continue;
+    spmd::BufferOp largest;
+    module.walk([&](spmd::BufferOp buffer) {
+      if (!largest || spmd::bufferBytes(buffer) > spmd::bufferBytes(largest))
+        largest = buffer;
+    });
+    return emitError(UnknownLoc::get(module.getContext()))
+           << "a rank would store " << formatBytes(double(arena))
+           << ", expected less than 2^48 bytes; the largest tensor is '"
+           << largest.getName() << "', " << largest.getBuffer().getType()
+           << "; try more ranks, --micro-batch 1 or smaller inputs";
+  }
+  return success();
 }

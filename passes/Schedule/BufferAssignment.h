@@ -329,6 +329,10 @@ bool isBucketed(spmd::AllReduceOp reduce);
 /// Whether the combined value is only returned, so that nothing waits for it.
 bool isReturnedOnly(spmd::AllReduceOp reduce);
 
+/// Refuses a scheduled class whose arena reaches the offsets that stand for
+/// host memory, and names its largest buffer.
+mlir::LogicalResult verifyArenas(mlir::ModuleOp module);
+
 using spmd::locationName;
 
 } // namespace partita

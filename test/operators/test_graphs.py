@@ -139,7 +139,7 @@ def test_refusals(h):
         case("expected one of constant, reflect",
              [node("Pad", "x p", "y", mode="mirror")], p=[1] * 6),
         case("'shape' is missing", [node("RandomNormal", "", "y")]),
-        case("dimension 0 is -1",
+        case("dimension 0 of size -1",
              [node("RandomUniform", "", "y", shape=[-1])]),
         case("'dtype' is 8", [node("Bernoulli", "x", "y", dtype=8)]),
         case("1025 time steps", [node("RNN", "x w w", "y", clip=1.0)],

@@ -309,25 +309,28 @@ void Compilation::describeProgram() {
       say() << "diloco    keeps up to " << formatBytes(outer)
             << " in the host memory of each of these ranks\n";
   }
-  int64_t collectives = 0, bytes = 0, copies = 0, copied = 0;
+  int64_t collectives = 0, copies = 0;
+  double bytes = 0, copied = 0;
   spmd::ClassOp first = *module.getOps<spmd::ClassOp>().begin();
   if (func::FuncOp step = first.getFunction(spmd::Phase::step)) {
     for (const spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
       for (Operation *action : run.actions)
         if (auto op = dyn_cast<spmd::CommunicateOp>(action)) {
           collectives += run.times;
-          bytes += run.times * spmd::bufferBytes(op.getBuffer());
+          bytes +=
+              double(run.times) * double(spmd::bufferBytes(op.getBuffer()));
         } else if (auto copy = dyn_cast<spmd::CopyOp>(action)) {
           copies += run.times;
-          copied += run.times * spmd::bufferBytes(copy.getBuffer());
+          copied +=
+              double(run.times) * double(spmd::bufferBytes(copy.getBuffer()));
         }
   }
   if (copies)
     say() << formatv("per step  {0} copies of {1} from and to host memory\n",
-                     copies, formatBytes(double(copied)));
+                     copies, formatBytes(copied));
   if (collectives)
     say() << formatv("per step  {0} collectives on {1}\n", collectives,
-                     formatBytes(double(bytes)));
+                     formatBytes(bytes));
 }
 
 /// The certificate, after the checker has proven it from its text alone.

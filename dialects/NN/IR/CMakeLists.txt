@@ -41,6 +41,7 @@ partita_add_library(PartitaNN
   RemapTable.cpp
   ResultNames.cpp
   RowOps.cpp
+  SizeLimits.cpp
   StepOps.cpp
   TensorBytes.cpp
   TensorGradients.cpp

@@ -12,6 +12,7 @@
 
 #include "dialects/NN/Import/NodeContext.h"
 
+#include "dialects/NN/IR/SizeLimits.h"
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/Importer.h"
 #include "dialects/Partita/LayerName.h"
@@ -343,7 +344,8 @@ void NodeContext::set(unsigned index, Value value) {
 
 std::shared_ptr<OnnxValue> NodeContext::makeValue(Value value) {
   // Whatever has computed an empty tensor is not needed for it.
-  if (tensorType(value).getNumElements() == 0)
+  if (resultType(shapeOf(value), tensorType(value).getElementType()) &&
+      tensorType(value).getNumElements() == 0)
     value = literal(Constant::splat(tensorType(value), 0));
   auto result = std::make_shared<OnnxValue>();
   result->name = node.name;
@@ -437,11 +439,10 @@ Value NodeContext::reshape(Value value, ArrayRef<int64_t> shape) {
 
 RankedTensorType NodeContext::resultType(ArrayRef<int64_t> shape,
                                          Type elementType) {
-  Expected<RankedTensorType> type = checkedType(shape, elementType);
-  if (type)
-    return *type;
-  (void)error("the result of shape " + shapeText(shape) + " has " +
-              toString(type.takeError()));
+  std::string excess = findExcess(shape);
+  if (excess.empty())
+    return RankedTensorType::get(shape, elementType);
+  (void)error("the result of shape " + shapeText(shape) + " has " + excess);
   return RankedTensorType();
 }
 
