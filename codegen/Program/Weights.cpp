@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/Weights.h"
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/Pretrained.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "partita/philox.h"
@@ -265,7 +266,8 @@ LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
   std::vector<safetensors::Tensor> tensors;
   for (const ProgramVariable &variable : variables) {
     // The codes and the scales of a quantised weight share its name.
-    if (!variable.needsFile() || !names.insert(variable.name()).second)
+    if (!variable.needsFile() || nn::lacksValues(variable.op) ||
+        !names.insert(variable.name()).second)
       continue;
     if (Json place = stored.placeOf(variable); !place.is_null()) {
       linked[variable.name().str()] = place;

@@ -10,6 +10,7 @@
 #include "HostOptions.h"
 #include "OptionsJson.h"
 #include "Results.h"
+#include "dialects/NN/IR/AbsentValues.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -230,6 +231,9 @@ int runTrain(const Words &words) {
   }
   if (!model.module)
     return kFailure;
+  if (std::string absent = nn::describeAbsentValues(*model.module);
+      !absent.empty() && !training.programFlags.find("--weights"))
+    return fail(line.operands[0] + ": " + absent);
   training.model = &model;
   constexpr int64_t kLargeModel = 500'000'000;
   training.isLarge =

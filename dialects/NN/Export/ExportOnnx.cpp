@@ -19,6 +19,7 @@
 #include "dialects/NN/Export/TrainedModel.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/Import/AbsentTensors.h"
 #include "dialects/NN/Import/Graph.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/StoredTensors.h"
@@ -471,7 +472,8 @@ void Exporter::run(StringRef outPath) {
       tensor.clear_metadata_props();
     }
   erase_if(*model.mutable_metadata_props(), [](const auto &entry) {
-    return entry.key() == kHubWeightsKey || entry.key() == kStepKey;
+    return entry.key() == kHubWeightsKey || entry.key() == kAbsentKey ||
+           entry.key() == kStepKey;
   });
   if (auto step = weights.metadata.find(kStepNote);
       step != weights.metadata.end()) {

@@ -15,6 +15,7 @@
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/Import/AbsentTensors.h"
 #include "dialects/NN/Import/FourBitTensors.h"
 #include "dialects/NN/Import/GraphEditor.h"
 #include "dialects/NN/Import/RestorePasses.h"
@@ -209,7 +210,8 @@ StateEntries StateDict::collect() {
     // A folded weight that was saved but never trained needs no place.
     else if (const StoredTensor *stored = model.weights->find(tensor.name());
              stored && model.adapters.count(tensor.name()) == 0 &&
-             StringRef(stored->bytes) == initialValue(tensor).bytes)
+             (isAbsent(tensor) ||
+              StringRef(stored->bytes) == initialValue(tensor).bytes))
       used.insert(tensor.name());
   // A step may write a buffer that is not persistent, which state dicts lack.
   for (const auto &[name, stored] : model.weights->tensors)

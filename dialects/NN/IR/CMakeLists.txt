@@ -14,6 +14,7 @@ add_public_tablegen_target(PartitaNNIncGen)
 add_dependencies(PartitaNNIncGen PartitaDialectIncGen)
 
 partita_add_library(PartitaNN
+  AbsentValues.cpp
   AlignmentOps.cpp
   NNDialect.cpp
   NNOps.cpp

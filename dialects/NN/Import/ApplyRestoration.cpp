@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
 #include "dialects/NN/Import/Importer.h"
 
@@ -30,6 +31,9 @@ void restoreVariable(VariableOp variable, const OnnxValue &value,
       variable->setAttr(kExportedFrozenAttr,
                         UnitAttr::get(variable.getContext()));
   }
+  // Values that come from --weights must be saved with the result.
+  if (variable.getRole() == Role::constant && lacksValues(variable))
+    variable.setRole(Role::buffer);
   if (!tensor || !value.tensor)
     return;
   if (variable.getRole() == Role::constant)

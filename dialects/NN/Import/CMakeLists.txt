@@ -8,6 +8,7 @@ target_link_libraries(PartitaOnnxProto PUBLIC protobuf::libprotobuf-lite)
 target_compile_options(PartitaOnnxProto PRIVATE -w)
 
 partita_add_library(PartitaNNImport
+  AbsentTensors.cpp
   Alignment.cpp
   ApplyRestoration.cpp
   Attention.cpp

@@ -61,7 +61,9 @@ int64_t GraphEditor::widthOf(const TensorProto &tensor) const {
 
 bool GraphEditor::isSplat(const TensorProto &tensor) const {
   std::string bytes = bytesOf(tensor);
-  return StringRef(bytes).starts_with(StringRef(bytes).substr(widthOf(tensor)));
+  // A tensor without values has no bytes.
+  return !bytes.empty() &&
+         StringRef(bytes).starts_with(StringRef(bytes).substr(widthOf(tensor)));
 }
 
 std::string GraphEditor::freshName(const Twine &stem) {

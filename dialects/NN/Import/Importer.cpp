@@ -13,8 +13,10 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/UnusedNorms.h"
+#include "dialects/NN/Import/AbsentTensors.h"
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/OperatorTable.h"
@@ -99,7 +101,8 @@ void Importer::define(StringRef name, std::shared_ptr<OnnxValue> value) {
 const Constant *Importer::evaluate(OnnxValue &value) {
   if (!value.constant && !value.tensor && value.value)
     lessons.roles.noteNeeded(value.value);
-  if (value.constant || !value.tensor || file.restoration.isWritten(value.name))
+  if (value.constant || !value.tensor || isAbsent(*value.tensor) ||
+      file.restoration.isWritten(value.name))
     return value.constant.get();
   Expected<Constant> constant = file.getConstant(*value.tensor);
   if (!constant) {
@@ -127,6 +130,13 @@ Value Importer::readVariable(const OnnxValue &value, StringRef symbol,
       return Value();
     }
     initial = *data;
+  } else if (Error error =
+                 checkedType(value.type.getShape(), value.type.getElementType())
+                     .takeError()) {
+    reporter.error("the weight " + quote(value.name) + " of shape " +
+                   shapeText(value.type.getShape()) + " has " +
+                   toString(std::move(error)));
+    return Value();
   } else {
     initial = value.constant->toAttribute();
   }
@@ -187,7 +197,7 @@ Value Importer::materialize(OnnxValue &value, Purpose purpose, Location loc) {
       variables[known->second].purpose = purpose;
     return value.value;
   }
-  if (!value.trainable) {
+  if (!value.trainable && !(value.tensor && isAbsent(*value.tensor))) {
     if (value.constant && !value.constant->isSmall() &&
         (value.value = buildSequence(builder, loc, *value.constant)))
       return value.value;
@@ -327,6 +337,8 @@ void Importer::writeFindings() {
   if (data.tracedBatch != 0)
     reporter.finding("the file's fixed batch " + Twine(data.tracedBatch) +
                      " was replaced by " + Twine(options.batch));
+  if (std::string absent = describeAbsentValues(*module); !absent.empty())
+    reporter.finding(absent);
   if (!file.quantization.empty())
     reporter.finding(file.quantization);
   if (int64_t packed = count_if(variables, [](const Variable &each) {

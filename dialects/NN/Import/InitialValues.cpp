@@ -33,7 +33,8 @@ enum class Scheme {
   lecunNormal,
   normal,
   uniform,
-  zeros
+  zeros,
+  ones
 };
 
 struct Rule {
@@ -54,6 +55,7 @@ std::optional<Rule> parseRule(StringRef text) {
           .Case("normal", Scheme::normal)
           .Case("uniform", Scheme::uniform)
           .Case("zeros", Scheme::zeros)
+          .Case("ones", Scheme::ones)
           .Default(std::nullopt);
   if (!scheme)
     return std::nullopt;
@@ -112,6 +114,8 @@ Attribute initialValue(const Rule &rule, VariableOp variable,
     return random("uniform", rule.scale);
   case Scheme::zeros:
     return fillValue(type, 0.0);
+  case Scheme::ones:
+    return fillValue(type, 1.0);
   }
   llvm_unreachable("all schemes are handled");
 }
@@ -122,7 +126,7 @@ Attribute initialValue(const Rule &rule, VariableOp variable,
 /// which vectors do not have.
 static bool takesFan(Scheme scheme) {
   return scheme != Scheme::normal && scheme != Scheme::uniform &&
-         scheme != Scheme::zeros;
+         scheme != Scheme::zeros && scheme != Scheme::ones;
 }
 
 /// 0 for what shifts, 1 for what scales, nothing for others.
@@ -146,7 +150,7 @@ void applyInitRules(MutableArrayRef<Variable> variables,
                     const ImportOptions &options, Reporter &reporter) {
   constexpr StringLiteral kExpected =
       ", expected he_normal, he_uniform, xavier_normal, xavier_uniform, "
-      "lecun_normal, normal:STD, uniform:A or zeros";
+      "lecun_normal, normal:STD, uniform:A, zeros or ones";
   std::optional<Rule> general;
   if (!options.init.empty()) {
     general = parseRule(options.init);

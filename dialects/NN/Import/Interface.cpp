@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/UnusedNorms.h"
 #include "dialects/NN/Import/Expr.h"
@@ -75,6 +76,11 @@ std::string Importer::adviseOnInputs(Value value) const {
     sources.insert(value);
   std::string flags;
   for (size_t i = 0; i < sources.size(); ++i) {
+    if (auto read = sources[i].getDefiningOp<ReadOp>();
+        read && lacksValues(variableOf(read.getVariable())))
+      return "; it depends on " + quote(read.getVariable()) +
+             ", which the module had on the meta device; give that its values "
+             "before the export";
     if (Operation *op = sources[i].getDefiningOp())
       sources.insert(op->operand_begin(), op->operand_end());
     else if (shapeOf(sources[i]).size() > 1)

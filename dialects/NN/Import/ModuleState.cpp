@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/Import/Importer.h"
 
 #include "dialects/NN/IR/Adapters.h"
@@ -102,6 +103,9 @@ void Importer::completeState() {
     if (!isCounter || type->getRank() != 0 ||
         !type->getElementType().isInteger(64))
       continue;
+    // Like its running statistics, the counter of a batch norm begins anew.
+    if (lacksValues(variable) && !options.init.empty())
+      variable.setInitialAttr(builder.getZeroAttr(*type));
     if (int64_t calls =
             countUpdates(reads.lookup((norm + "running_mean").str()), evalOnly))
       variable->setAttr(kPerStepAttr, builder.getI64IntegerAttr(calls));

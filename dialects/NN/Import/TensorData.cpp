@@ -12,8 +12,10 @@
 
 #include "dialects/NN/Import/TensorData.h"
 
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/Import/AbsentTensors.h"
 #include "dialects/NN/Import/ExternalData.h"
 #include "dialects/NN/Import/FourBitTensors.h"
 #include "dialects/NN/Import/HubSource.h"
@@ -216,6 +218,8 @@ Expected<std::unique_ptr<ModelFile>> ModelFile::open(StringRef path,
     return fail("is damaged or no ONNX model: protobuf cannot parse it");
   if (!file->model.has_graph())
     return fail("has no graph; is it an ONNX model?");
+  if (Error error = attachAbsentTensors(file->model))
+    return error;
   if (Error error = attachHubWeights(*file))
     return error;
   if (Error error = dequantizeModel(*file))
@@ -241,6 +245,9 @@ const Extent *ModelFile::getHubExtent(const TensorProto &tensor) const {
 
 Expected<Extent> ModelFile::locateOutside(const TensorProto &tensor,
                                           int64_t bytes) const {
+  if (isAbsent(tensor))
+    return fail("it has no values, since the module had it on the meta device; "
+                "export a module that has them, or give weights that do");
   if (const Extent *extent = getHubExtent(tensor);
       extent && (extent->length == bytes || fourBitTypeOf(context, tensor)))
     return *extent;
@@ -402,6 +409,10 @@ ModelFile::getInitialValue(const TensorProto &tensor) const {
     return type.takeError();
   Type elementType = type->getElementType();
   RankedTensorType stored = asStored(tensor, *type);
+  if (isAbsent(tensor))
+    return FileAttr::get(context, kAbsentPath, /*offset=*/0, byteSize(stored),
+                         stored == *type ? Type() : stored.getElementType(),
+                         isTransposed(tensor));
   Expected<std::optional<Extent>> extent = locate(tensor, stored);
   if (!extent)
     return extent.takeError();

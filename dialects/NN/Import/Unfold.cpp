@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/Import/AbsentTensors.h"
 #include "dialects/NN/Import/RestorePasses.h"
 #include "llvm/Support/Endian.h"
 
@@ -211,7 +212,7 @@ std::string unfold(GraphEditor &editor, const Folded &folded) {
       shape.push_back(1);
     return editor.restore(folded.parameter, tensor, shape);
   }
-  if (shape.empty())
+  if (shape.empty() || isAbsent(tensor))
     return "";
   if (isSlice(folded) || usesOnly(folded, {kReshapes, kTransposes}))
     return unfoldSlice(editor, folded);
@@ -241,7 +242,7 @@ std::string unfoldGates(GraphEditor &editor, const NodeProto &node,
   ArrayRef<int64_t> dims = dimsOf(tensor);
   auto count = static_cast<int64_t>(parameters.size());
   auto gates = static_cast<int64_t>(order.size());
-  if (dims.size() < 2 || count == 0 ||
+  if (dims.size() < 2 || count == 0 || isAbsent(tensor) ||
       product(dims.take_front(2)) % (count * gates) != 0)
     return "";
   SmallVector<int64_t> shape(dims.drop_front());

@@ -7,6 +7,7 @@
 
 #include "tools/lib/Launch/ProgramCache.h"
 #include "codegen/Program/LinkedLibraries.h"
+#include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Calibration/MachineWriter.h"
@@ -39,6 +40,8 @@ void CacheKey::add(mlir::ModuleOp model) {
   llvm::StringMap<std::string> digests;
   mlir::AttrTypeReplacer replacer;
   replacer.addReplacement([&](nn::FileAttr file) {
+    if (file.getPath() == nn::kAbsentPath)
+      return file;
     std::string &digest = digests[file.getPath()];
     // A program links to pretrained weights, so only their place counts.
     if (digest.empty())

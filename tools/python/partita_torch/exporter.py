@@ -17,13 +17,23 @@ from .exporting.interface import (
     example_tensors,
     named_outputs,
 )
-from .exporting.onnx.stored_state import leave_in_files, save
+from .exporting.onnx.stored_state import (
+    leave_in_files,
+    leave_out_unknown,
+    save,
+)
 from .exporting.pipeline.modes import enter_training
 from .exporting.pipeline.tracer import Tracer, traceable
 from .exporting.pipeline.translation import (
     Translation,
     insist_on_batch,
     translate,
+)
+from .exporting.placeholders import (
+    following_placeholders,
+    lacks_values,
+    require_weights,
+    with_placeholders,
 )
 from .rehearsal.examples import rehearse_example
 from .staging import staged
@@ -47,7 +57,8 @@ def export(
     """Writes `module` to `path`, and its weights to `path` + ".data".
 
     Args:
-        module: Left unchanged. Parameters keep their state_dict names.
+        module: Left unchanged. Parameters keep their state_dict names. Of
+            tensors on the meta device, only shapes and types are written.
         inputs: An example batch, as positional or keyword arguments of
             `forward`. The first dimension of each tensor is the batch.
         path: The ONNX file.
@@ -78,6 +89,10 @@ def export(
     path = Path(path)
     if path.is_dir():
         raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
+    if rehearse:
+        require_weights(module, "a rehearsal", "leave out rehearse=True")
+        if any(map(lacks_values, example_tensors(inputs))):
+            raise InputError("a rehearsal needs example inputs with values")
     select = functools.partial(named_outputs, names=output_names)
 
     def attempt(is_dynamic: bool) -> Translation:
@@ -88,9 +103,10 @@ def export(
 
     roots = {"module": module, "inputs": inputs}
     with on_host(roots), staged(path.parent) as scratch:
-        with traceable(module):
+        with with_placeholders(module), traceable(module):
             if not keep_modes:
-                enter_training(module)
+                with following_placeholders():
+                    enter_training(module)
             try:
                 result = attempt(is_dynamic=dynamic_batch is not False)
             except InputError:
@@ -109,6 +125,7 @@ def export(
             result.model.metadata_props.update(metadata or {})
             if stored:
                 leave_in_files(result.model, stored)
+            leave_out_unknown(result.model)
             save(result.model, scratch / path.name)
         if rehearse:
             file = scratch / path.name

@@ -27,7 +27,8 @@ def example_arguments(
         # torch.export takes a dimension of size 1 for a constant.
         repeats = 2 if dynamic_batch and len(value) == 1 else 1
         # The tracer reads no values, so a large sample takes no memory.
-        return value.new_empty((repeats * len(value), *value.shape[1:]))
+        shape = repeats * len(value), *value.shape[1:]
+        return value.new_empty(shape, device="cpu" if value.is_meta else None)
 
     args: tuple[torch.Tensor, ...] = ()
     kwargs = {}

@@ -239,6 +239,20 @@ class Snapshot:
             {k: x for k, x in contents.items() if k not in edit.removed}
         )
 
+    def replace_tensors(
+        self, replace: Callable[[torch.Tensor], torch.Tensor]
+    ) -> None:
+        """Assigns each tensor's replacement in its place, until `restore`."""
+        for holder, before in self._saved.values():
+            after = {
+                key: replace(each) if torch.is_tensor(each) else each
+                for key, each in before.items()
+            }
+            if any(after[key] is not each for key, each in before.items()):
+                # A tuple cannot be written, and keeps its tensors.
+                with contextlib.suppress(AttributeError):
+                    holder.write(after)
+
     def restore(self) -> None:
         for holder, contents in self._saved.values():
             now = holder.read()

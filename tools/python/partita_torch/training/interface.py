@@ -20,6 +20,7 @@ from .padding import Wishes
 from .resumption import has_run_as_wrapped
 from .schedulers import Scheduler
 from .script import Script
+from .step_export import refuse_meta
 
 
 def train(
@@ -127,6 +128,7 @@ def train(
     inner = wrappers.inner_module(module)
     if inner is not module and has_run_as_wrapped(module, options):
         inner = module
+    refuse_meta(inner)
     given = [*as_list(optimizer), *as_list(scheduler), dataset]
     dataset, eval_data = map(wrappers.inner_data, (dataset, eval_data))
     optimizers = list(map(wrappers.inner_optimizer, as_list(optimizer)))

@@ -25,10 +25,20 @@ from ..exporting.pipeline.tracer import (
     traceable,
 )
 from ..exporting.pipeline.translation import Translation, translate
+from ..exporting.placeholders import require_weights
 from .batches import as_tensor, fields_in, spell
 from .step import Recipe
 
 select_outputs = functools.partial(named_outputs, names=None)
+
+
+def refuse_meta(module: torch.nn.Module) -> None:
+    require_weights(
+        module,
+        "train()",
+        "load them with load_state_dict(..., assign=True), or write the module "
+        "with export() and run partita train with --weights or --init",
+    )
 
 
 def enter_modes(recipe: Recipe, keep_modes: bool) -> None:
@@ -74,6 +84,7 @@ def export_step(
 
     root, is_dynamic = recipe.root, True
     while True:
+        refuse_meta(root)
         unowned = recipe.find_unowned()
         try:
             with untouched(root), contextlib.ExitStack() as stack:

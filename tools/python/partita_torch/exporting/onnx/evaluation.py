@@ -16,6 +16,7 @@ import onnx_ir as ir
 
 from ..nodes import STACK_TRACE, constant, fx_target, named_node
 from ..operators import DOMAIN
+from ..placeholders import placeholder_of
 
 MODE_DROPOUT = "mode_dropout"
 
@@ -136,7 +137,11 @@ class _Merge:
         formula: Hashable = value.name
         # The tracer numbers the tensors that forward() creates.
         if value.const_value is not None and "lifted_tensor" in str(formula):
-            formula = _content(ir.AttrTensor("", value.const_value))
+            formula = (
+                _content(ir.AttrTensor("", value.const_value))
+                if (unknown := placeholder_of(value)) is None
+                else (unknown.shape, unknown.stride(), unknown.data_ptr())
+            )
         self._numbers[value] = self._intern(formula)
 
     def _number(self, node: ir.Node) -> None:

@@ -12,6 +12,7 @@ import torch
 
 from ...errors import InputError, summary
 from ..nodes import STACK_TRACE
+from ..placeholders import placeholder_of
 
 
 def _state(module: torch.nn.Module) -> dict[torch.Tensor, list[str]]:
@@ -89,16 +90,32 @@ def leave_in_files(
     model: ir.Model, stored: Mapping[str, tuple[str, ...]]
 ) -> None:
     """Turns initializers into inputs, as ONNX has no data outside its folder."""
-    places = {}
-    for name, value in list(model.graph.initializers.items()):
-        if name in stored and value.const_value is not None:
-            value.shape = ir.Shape(value.const_value.shape.numpy())
-            value.dtype = value.const_value.dtype
-            del model.graph.initializers[name]
-            value.const_value = None
-            model.graph.inputs.append(value)
-            places[name] = stored[name]
+    places = {x: stored[x] for x in model.graph.initializers if x in stored}
+    for name in places:
+        _turn_into_input(model.graph, name)
     model.metadata_props["partita.weights"] = json.dumps(places)
+
+
+def leave_out_unknown(model: ir.Model) -> None:
+    """Turns placeholders into inputs, as ONNX has no initializer without data."""
+    names = [
+        name
+        for name, value in model.graph.initializers.items()
+        if placeholder_of(value) is not None
+    ]
+    for name in names:
+        _turn_into_input(model.graph, name)
+    if names:
+        model.metadata_props["partita.absent"] = json.dumps(names)
+
+
+def _turn_into_input(graph: ir.Graph, name: str) -> None:
+    value = graph.initializers.pop(name)
+    assert value.const_value is not None
+    value.shape = ir.Shape(value.const_value.shape.numpy())
+    value.dtype = value.const_value.dtype
+    value.const_value = None
+    graph.inputs.append(value)
 
 
 def save(model: ir.Model, file: Path) -> None:

@@ -12,6 +12,7 @@ from torch import nn
 from ..lessons import Lessons
 from ..nodes import scopes_of
 from ..onnx.evaluation import is_draw
+from ..placeholders import lacks_values, placeholder_like
 from ..torch_internals import BatchNorm
 
 # Apart from dropout, eval mode gives these only other kernels.
@@ -34,7 +35,8 @@ def _copy_own_weights(root: nn.Module) -> dict[nn.Module, list[torch.Tensor]]:
         if is_own and "weight" in layer._parameters:
             layers[layer] = [x.data for x in layer.parameters(recurse=False)]
             for each in layer.parameters(recurse=False):
-                each.data = each.data.clone()
+                copy = placeholder_like if lacks_values(each) else torch.clone
+                each.data = copy(each.data)
     return layers
 
 
@@ -78,7 +80,10 @@ def enter_evaluation(
     weights = _copy_own_weights(root)
     root.eval()
     for layer, before in weights.items():
-        if not all(map(torch.equal, before, layer.parameters(recurse=False))):
+        after = layer.parameters(recurse=False)
+        if any(map(lacks_values, before)) or not all(
+            map(torch.equal, before, after)
+        ):
             layer.train()
     for layer, mode in spared.items():
         layer.training = mode

@@ -29,6 +29,7 @@ from ..libraries.experts import static_experts
 from ..libraries.library_functions import library_stand_ins
 from ..libraries.recurrences import fused_recurrences
 from ..libraries.rope_scaling import rope_scaled_by_sample
+from ..placeholders import following_placeholders
 from ..snapshot import untouched
 from ..torch_internals import buffer_hooks, require_internals
 from ..tracing.assumptions import Assumptions
@@ -356,12 +357,13 @@ class Tracer:
                 if each.is_floating_point()
                 else Origin.INTEGER_INPUT
             )
-            yield each, origin, functools.partial(read, i)
+            yield each, f"example input {i}", origin, functools.partial(read, i)
         for name, each in named_state(self.root).items():
             if name in real and name not in self.lessons.written:
                 is_weight = isinstance(real[name], torch.nn.Parameter)
                 yield (
                     each,
+                    f"'{name}'",
                     Origin.WEIGHT if is_weight else Origin.BUFFER,
                     real[name].detach,
                 )
@@ -390,11 +392,13 @@ def traceable(root: torch.nn.Module) -> Iterator[None]:
         torch.inference_mode(False),
         torch.enable_grad(),
         untouched(root),
-        static_experts(root),
-        routed_experts(root),
-        rope_scaled_by_sample(root),
-        fused_recurrences(root),
+        contextlib.ExitStack() as forms,
     ):
+        with following_placeholders():
+            forms.enter_context(static_experts(root))
+            forms.enter_context(routed_experts(root))
+            forms.enter_context(rope_scaled_by_sample(root))
+            forms.enter_context(fused_recurrences(root))
         # transformers branches on a random number even at a rate of 0.
         for each in root.modules():
             if vars(each).get("layerdrop") == 0:

@@ -22,6 +22,7 @@ from ..onnx.onnx_functions import add_functions
 from ..onnx.stored_state import add_unused, tie_writes, write_metadata
 from ..onnx.unused_norms import count_used_norms, mark_unused_norms
 from ..operators import DOMAIN
+from ..placeholders import following_placeholders
 from ..snapshot import untouched
 from ..tracing.autocast import mark_autocast
 from ..tracing.corner_cases import squeeze_if_one
@@ -134,7 +135,8 @@ def _add_evaluation(
         return []
     try:
         with untouched(tracer.root):
-            enter_evaluation(tracer.root, graph, tracer.lessons)
+            with following_placeholders():
+                enter_evaluation(tracer.root, graph, tracer.lessons)
             trace = tracer.trace_evaluation(training)
             if trace is None:
                 return []

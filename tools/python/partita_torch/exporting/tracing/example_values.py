@@ -17,7 +17,10 @@ from torch.fx import Node
 from torch.fx.experimental import proxy_tensor
 from torch.multiprocessing.reductions import StorageWeakRef
 
+from ...errors import InputError
 from ..operators import definition_of
+from ..placeholders import lacks_values
+from ..source_lines import at_caller
 from ..torch_internals import (
     DisableTorchFunction,
     HigherOrderOperator,
@@ -125,18 +128,28 @@ def _is_draw(node: Node) -> bool:
     return torch.Tag.nondeterministic_seeded in tags and not is_dropout
 
 
+def _known(value: Any, name: str = "a tensor") -> Any:
+    if lacks_values(value):
+        raise InputError(
+            f"the step looks at values{at_caller()} that depend on {name}, "
+            "which is on the meta device; give that tensor its values"
+        )
+    return value
+
+
 class ExampleValues:
     def __init__(
         self,
         sources: Iterable[
-            tuple[torch.Tensor, Origin, Callable[[], torch.Tensor]]
+            tuple[torch.Tensor, str, Origin, Callable[[], torch.Tensor]]
         ],
     ) -> None:
-        """Takes each input of the tracer, with a function that gives its values."""
+        """Takes the tracer's inputs, with names and functions that give their values."""
         self._tracer = proxy_tensor.get_proxy_mode().tracer
-        self._sources = {
-            self.node_of(x): (origin, read) for x, origin, read in sources
-        }
+        self._names, self._sources = {}, {}
+        for tensor, name, origin, read in sources:
+            node = self.node_of(tensor)
+            self._names[node], self._sources[node] = name, (origin, read)
         self._followed: set[Node] = set()
         self._creators: dict[object, Node] = {}
         self._writers: dict[object, list[Node]] = collections.defaultdict(list)
@@ -206,7 +219,7 @@ class ExampleValues:
         node = value if isinstance(value, Node) else self.node_of(value)
         with untraced():
             real = torch.as_tensor(
-                value if node is None else self._compute(node)
+                _known(value) if node is None else self._compute(node)
             )
             real = real.float() if real.dtype == torch.bfloat16 else real
             return real.numpy(force=True).copy()
@@ -285,9 +298,11 @@ class ExampleValues:
         ):
             behind = self._behind(node, lambda _: False)
             shapes = (x for x in map(_shape, behind) if None not in x)
-            if sum(
+            is_costly = sum(
                 torch.Size(x).numel() for x in shapes
-            ) > _MOST_FOR_FINITE and Origin.WEIGHT in map(self._origin, behind):
+            ) > _MOST_FOR_FINITE and Origin.WEIGHT in map(self._origin, behind)
+            sources = (self._sources[x] for x in behind if x in self._sources)
+            if is_costly or any(lacks_values(read()) for _, read in sources):
                 answer = torch.tensor(
                     _IF_FINITE[name_of(node)], device=node.meta["val"].device
                 )
@@ -315,11 +330,12 @@ class ExampleValues:
 
     def _run(self, node: Node, values: Mapping[Node, Any]) -> Any:
         if node.op == "get_attr":
-            return get_attr(self._tracer.root, node.target).clone()
+            return _known(get_attr(self._tracer.root, node.target)).clone()
         if node.op == "placeholder":
             origin, read = self._sources[node]
+            value = _known(read(), self._names[node])
             # Batch norm writes its buffers, and a model may write its inputs.
-            return read() if origin is Origin.WEIGHT else read().clone()
+            return value if origin is Origin.WEIGHT else value.clone()
 
         def value_of(operand: Node) -> Any:
             if operand in values:

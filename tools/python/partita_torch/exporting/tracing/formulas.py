@@ -9,6 +9,7 @@ import torch
 from torch.fx import Node
 from torch.fx.experimental.proxy_tensor import get_proxy_mode, get_proxy_slot
 
+from ..placeholders import lacks_values
 from ..torch_internals import (
     DisableTorchFunction,
     disable_current_modes,
@@ -95,6 +96,8 @@ class Formulas:
         if type(value) not in (torch.Tensor, torch.nn.Parameter):
             return getattr(value, "code", None)
         with disable_current_modes(), DisableTorchFunction():
+            if lacks_values(value):
+                return value.shape, value.stride(), value.data_ptr()
             flat = value.detach().cpu().flatten()
             elements = torch.empty(flat.shape, dtype=flat.dtype).copy_(flat)
             return value.shape, elements.view(torch.uint8).numpy().tobytes()
