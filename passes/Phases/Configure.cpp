@@ -10,6 +10,7 @@
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/SizeLimits.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
@@ -150,6 +151,9 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
       emitError(module.getLoc(), "--micro-batch: expected positive sizes");
       return signalPassFailure();
     }
+    // Layers are fused by now, and the passes from here on add up sizes.
+    if (phaseOf(module) == Phase::train && failed(nn::verifyTotalSize(module)))
+      return signalPassFailure();
     if (!microBatch.empty())
       module->setAttr(dist::kMicroBatchAttr,
                       DenseI64ArrayAttr::get(&getContext(), *microBatch));

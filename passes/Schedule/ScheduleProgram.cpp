@@ -99,7 +99,7 @@ struct ScheduleProgramPass
       separateCollectives(all);
     for (auto [stage, order] : llvm::zip_equal(stages, orders))
       scheduleStage(stage, order);
-    if (failed(chooseAlgorithms(module)))
+    if (failed(verifyArenas(module)) || failed(chooseAlgorithms(module)))
       return signalPassFailure();
     if (all.empty())
       return;

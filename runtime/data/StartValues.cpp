@@ -16,6 +16,9 @@
 
 using namespace partita;
 
+/// This is the fault of a variable that no file has.
+static constexpr char kLacking[] = "is missing";
+
 /// The weights that the compiler wrote for the program that is running.
 static std::string ownWeightsPath() {
   return programPath() + ".src/weights.safetensors";
@@ -129,11 +132,26 @@ StartValues::StartValues(const Program &program, const std::string &weights,
       throw;
   }
   std::string complaints;
-  for (const Variable *variable : variables)
-    if (std::string fault = locate(*variable);
-        !fault.empty() && !isPassedOn(*variable))
+  std::vector<std::string> lacking;
+  for (const Variable *variable : variables) {
+    std::string fault = locate(*variable);
+    if (fault.empty() || isPassedOn(*variable))
+      continue;
+    if (fault == kLacking)
+      lacking.push_back(nameInFiles(*variable));
+    else
       complaints += (complaints.empty() ? "'" : "; '") +
                     nameInFiles(*variable) + "' " + fault;
+  }
+  if (!lacking.empty())
+    complaints +=
+        (complaints.empty() ? "'" : "; '") + lacking.front() + "' " + kLacking +
+        " in '" + path + "'" +
+        (lacking.size() > 1
+             ? ", like " + std::to_string(lacking.size() - 1) + " more"
+             : "") +
+        "; if the model was exported from the meta device, give the values "
+        "with --weights FILE, or compile it with --init [PATTERN=]RULE";
   if (!complaints.empty())
     throw Error(complaints);
 }
@@ -151,7 +169,7 @@ std::string StartValues::locate(const Variable &variable) {
   if (!value && !isPassedOn(variable))
     value = ownValueOf(variable);
   if (!value)
-    return "is missing in '" + ownWeightsPath() + "'";
+    return kLacking;
   if (value->file && !fits(value->array, program, variable))
     return "has shape " + toString(value->array.dims) + " of " +
            nameOf(value->array.type) + " in the weights file, expected " +

@@ -81,7 +81,7 @@ std::string addInit(StringRef given, nn::ImportOptions &options) {
   if (!nn::isInitRule(rule))
     return "RULE or PATTERN=RULE, where RULE is he_normal, he_uniform, "
            "xavier_normal, xavier_uniform, lecun_normal, normal:STD, "
-           "uniform:A or zeros";
+           "uniform:A, zeros or ones";
   if (pattern.empty())
     options.init = rule.str();
   else
@@ -153,8 +153,8 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import) {
               import.trainConstants);
   line.option("--init", "[PATTERN=]RULE",
               "reinitialize parameters: he_normal, he_uniform, xavier_normal, "
-              "xavier_uniform, lecun_normal, normal:STD, uniform:A, zeros; may "
-              "be repeated",
+              "xavier_uniform, lecun_normal, normal:STD, uniform:A, zeros, "
+              "ones; may be repeated",
               [&](StringRef given) { return addInit(given, import); })
       .repeatable();
   bindChoice(
