@@ -166,10 +166,24 @@ void applyInitRules(MutableArrayRef<Variable> variables,
     rules.push_back(rule.value_or(Rule()));
   }
 
-  std::vector<bool> used(rules.size(), false);
-  for (Variable &variable : variables) {
+  auto isTrained = [](VariableOp op) {
+    return op.getRole() == Role::parameter || op.getRole() == Role::state;
+  };
+  // A pattern that matches no name means the parameters of a module.
+  std::vector<Selection> selections;
+  for (StringRef pattern : llvm::make_first_range(options.initPatterns))
+    selections.push_back(selectClosest(variables.size(), [&](size_t i) {
+      VariableOp op = variables[i].op;
+      if (isTrained(op) && matchesPattern(pattern, op.getSymName()))
+        return Match::parameter;
+      return op.getRole() == Role::parameter &&
+                     matchesNameOrModule(pattern, op.getSymName())
+                 ? Match::module
+                 : Match::none;
+    }));
+  for (auto [index, variable] : llvm::enumerate(variables)) {
     VariableOp op = variable.op;
-    if (op.getRole() != Role::parameter && op.getRole() != Role::state)
+    if (!isTrained(op))
       continue;
     RankedTensorType type = op.getTensorType();
     Attribute value;
@@ -180,10 +194,9 @@ void applyInitRules(MutableArrayRef<Variable> variables,
       if (!value && type.getRank() >= 2)
         value = initialValue(*general, op, variable.purpose, options.seed);
     }
-    for (auto [i, entry] : llvm::enumerate(options.initPatterns)) {
-      if (!matchesPattern(entry.first, op.getSymName()))
+    for (auto [i, selected] : llvm::enumerate(selections)) {
+      if (!llvm::binary_search(selected.indices, index))
         continue;
-      used[i] = true;
       if (takesFan(rules[i].scheme) && type.getRank() < 2)
         value = neutralValue(variable);
       else
@@ -193,7 +206,7 @@ void applyInitRules(MutableArrayRef<Variable> variables,
       op.setInitialAttr(value);
   }
   for (auto [i, entry] : llvm::enumerate(options.initPatterns))
-    if (!used[i])
+    if (selections[i].indices.empty())
       reporter.error("--init " + entry.first + "=" + entry.second +
                      ": no trained variable matches " + quote(entry.first));
 }
