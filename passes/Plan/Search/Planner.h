@@ -249,20 +249,6 @@ double lowerBoundOf(const StepGraph &graph, const RankCosts &devices);
 /// The grids of so many ranks that a search tries.
 std::vector<GridShape> gridsOf(int64_t ranks, int64_t devicesPerNode);
 
-/// An option that a layer could have had, and what the step would take with it
-/// when all other decisions are made anew.
-struct Alternative {
-  std::string split, sync;
-  double seconds = 0, memory = 0;
-  bool fits = true, isChosen = false;
-};
-
-/// The alternatives of a layer's split on the chosen grid; empty where the
-/// layer decides nothing.
-std::vector<Alternative> alternativesOf(const StepGraph &graph,
-                                        const PlanResult &result,
-                                        llvm::StringRef layer);
-
 } // namespace partita::planner
 
 #endif // PARTITA_PASSES_PLAN_SEARCH_PLANNER_H

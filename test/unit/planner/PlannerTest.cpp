@@ -324,20 +324,6 @@ TEST_F(PlannerTest, SaysWhatIsMissingInMemory) {
   EXPECT_EQ(planStep(step, machine, options).error, "");
 }
 
-TEST_F(PlannerTest, ListsTheAlternativesOfALayer) {
-  StepGraph step = graph();
-  PlannerOptions options;
-  options.ranks = 2;
-  PlanResult result = planStep(step, machine, options);
-  std::vector<Alternative> list = alternativesOf(step, result, "fc1");
-  EXPECT_GT(list.size(), 2u);
-  int chosen = 0;
-  for (const Alternative &each : list)
-    chosen += each.isChosen;
-  EXPECT_EQ(chosen, 1);
-  EXPECT_TRUE(alternativesOf(step, result, "relu1").empty());
-}
-
 TEST_F(PlannerTest, GridsAreAllFactorisations) {
   EXPECT_EQ(gridsOf(7, 1).size(), 1u);
   // 12; 6 x 2, 4 x 3, 3 x 4, 2 x 6.
