@@ -3,11 +3,15 @@ partita_add_library(PartitaCodegenEmit
   GeneratedKernels.cpp
   LibraryKernels.cpp
   Moves.cpp
+  NamePatterns.cpp
   Numbers.cpp
+  Repeats.cpp
+  RowTable.cpp
   ScalarCode.cpp
   Schedule.cpp
   SmallUpdates.cpp
   Splits.cpp
+  Statement.cpp
   Text.cpp
   LINK PartitaNNKernels PartitaNN PartitaDist PartitaSPMD PartitaLayouts
   DEPENDS PartitaNNIncGen PartitaDistIncGen PartitaSPMDIncGen)

@@ -59,9 +59,11 @@ printArguments(ArrayRef<ArrayRef<Arg>> lists,
   return texts;
 }
 
-/// A number, which may differ between classes, or a run-time value.
+/// A number, which may differ between classes, or a run-time value. An integer
+/// becomes an operand of `statement`, if there is one.
 static std::string printValue(ArrayRef<const Arg *> forms, const Launch &launch,
-                              NumberTable &numbers) {
+                              NumberTable &numbers,
+                              Statement *statement = nullptr) {
   const Arg &arg = *forms.front();
   Number number;
   Real real;
@@ -75,13 +77,17 @@ static std::string printValue(ArrayRef<const Arg *> forms, const Launch &launch,
     return numbers.real(real, arg.text);
   if (arg.kind == Arg::Kind::count) {
     SmallVector<StringRef> nodes = nodeNames(launch.loc());
-    return numbers.count(number,
-                         camelCase(nodes.empty() ? launch.kernel() : nodes[0]) +
-                             arg.text);
+    std::string hint =
+        camelCase(nodes.empty() ? launch.kernel() : nodes[0]) + arg.text;
+    return statement ? statement->number(Operand::Kind::count, hint, number)
+                     : numbers.count(number, hint);
   }
-  if (arg.kind == Arg::Kind::bytes && !isSame(number))
-    return "static_cast<std::size_t>(" + numbers.size(number) + ")";
-  return numbers.size(number);
+  std::string size =
+      statement ? statement->number(Operand::Kind::size, "size", number)
+                : numbers.size(number);
+  return arg.kind == Arg::Kind::bytes && !isSame(number)
+             ? "static_cast<std::size_t>(" + size + ")"
+             : size;
 }
 
 /// The call of each class; none after an error.
@@ -131,7 +137,7 @@ FailureOr<LibraryKernel> libraryKernel(const Launch &launch,
 }
 
 std::vector<std::string>
-callArguments(const Launch &launch, NumberTable &numbers,
+callArguments(const Launch &launch, NumberTable &numbers, Statement &statement,
               function_ref<std::string(const Buffer &)> read,
               function_ref<std::string(const Buffer &)> written,
               StringRef shardSize) {
@@ -143,7 +149,7 @@ callArguments(const Launch &launch, NumberTable &numbers,
     if (forms[0]->kind == Arg::Kind::size && !shardSize.empty())
       return shardSize.str();
     if (forms[0]->kind != Arg::Kind::operand)
-      return printValue(forms, launch, numbers);
+      return printValue(forms, launch, numbers, &statement);
     unsigned i = forms[0]->number, inputs = launch.numInputs();
     return i < inputs ? read(launch.input(i))
                       : written(launch.output(i - inputs));

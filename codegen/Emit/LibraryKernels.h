@@ -15,6 +15,7 @@
 #include "codegen/Emit/Numbers.h"
 #include "codegen/Emit/Schedule.h"
 #include "codegen/Emit/Splits.h"
+#include "codegen/Emit/Statement.h"
 #include "dialects/NN/Kernels/KernelCall.h"
 
 #include <functional>
@@ -41,9 +42,10 @@ mlir::FailureOr<LibraryKernel> libraryKernel(const Launch &launch,
 
 /// The call's arguments after the stream. `read` and `written` give the
 /// variables of buffers that the call reads and writes; reads are asked first.
-/// In a launch with `parts`, `shardSize` replaces the size.
+/// In a launch with `parts`, `shardSize` replaces the size. Sizes and counts
+/// become operands of `statement`.
 std::vector<std::string>
-callArguments(const Launch &launch, NumberTable &numbers,
+callArguments(const Launch &launch, NumberTable &numbers, Statement &statement,
               llvm::function_ref<std::string(const Buffer &)> read,
               llvm::function_ref<std::string(const Buffer &)> written,
               llvm::StringRef shardSize);

@@ -6,9 +6,12 @@ partita_add_library(PartitaCodegenProgram
   LinkedLibraries.cpp
   MeasuringProgram.cpp
   NvccFailure.cpp
+  RankArrays.cpp
+  RankBlocks.cpp
   RankCalls.cpp
   RankFunctions.cpp
   RankPrinter.cpp
+  SetupCalls.cpp
   SourcePrinter.cpp
   StageTables.cpp
   StatePrinter.cpp

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The lines of a phase that call kernels and communicators, and the tables of
-// call sites.
+// The statements of a phase that call kernels and communicators, and the tables
+// of call sites.
 //
 //===----------------------------------------------------------------------===//
 
@@ -24,22 +24,6 @@ using namespace mlir;
 
 namespace partita::codegen {
 
-/// Prints a call as a statement of a phase.
-static void printStatement(raw_ostream &os, const std::string &callee,
-                           ArrayRef<std::string> args) {
-  std::string head = "    " + callee + "(";
-  printList(os, head, args, ");", head.size() < 40 ? head.size() : 8);
-}
-
-/// Returns the pointer that `user` gets for its operand `buffer`, called
-/// `name`.
-static std::string onDevice(Operation *user, Value buffer,
-                            const std::string &name) {
-  std::optional<int64_t> offset = spmd::stagedOffsetOf(user, buffer);
-  return offset ? "staged(" + name + ", " + std::to_string(*offset) + ")"
-                : name;
-}
-
 static Number bytesOfBuffer(const Buffer &buffer) {
   Number bytes;
   for (spmd::BufferOp op : buffer.ops)
@@ -48,8 +32,11 @@ static Number bytesOfBuffer(const Buffer &buffer) {
 }
 
 /// The group of a mix in the current step.
-static std::string peersOf(spmd::CommunicateOp mix) {
-  return "rank.peers(" + std::to_string(mix.getMixPhase()) + ")";
+static std::string peersOf(spmd::CommunicateOp mix, Statement &statement) {
+  return "rank.peers(" +
+         statement.literal("int", "mix phase",
+                           std::to_string(mix.getMixPhase())) +
+         ")";
 }
 
 /// The mix whose buffer a launch fills or takes the mean from, if any.
@@ -156,7 +143,9 @@ void RankPrinter::printCommunicators(raw_ostream &os) const {
     printList(os, "  const BucketMembers " + name + "{rank, {", rows, "}};", 6);
 }
 
-std::string RankPrinter::membersOf(const Launch &launch) {
+std::string RankPrinter::membersOf(const Launch &launch, Statement &statement) {
+  if (isLong(group))
+    return membersInArray(launch, statement);
   auto &[name, rows] = bucketMembers.emplace_back();
   name = names.make(
       camelCase(launch.input(0).name().rsplit(" of ").second, "flat") +
@@ -225,131 +214,268 @@ const std::string &RankPrinter::sharesOf(const Phase &phase,
 }
 
 //===----------------------------------------------------------------------===//
-// Lines
+// Operands
 //===----------------------------------------------------------------------===//
 
-void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
-                              size_t action) {
+/// Returns "bucket 3" for "gather bucket 3: fc.weight", or "".
+static StringRef bucketIn(StringRef text) {
+  return text.substr(text.find("bucket ")).split(':').first;
+}
+
+void RankPrinter::collectBucketSubjects() {
+  auto read = [&](StringRef label) {
+    StringRef members = label.split(": ").second;
+    if (!bucketIn(label).empty() && !members.contains(' '))
+      bucketSubjects.try_emplace(bucketIn(label), members);
+  };
+  for (const Phase &phase : group.phases)
+    for (const Action &action : phase.actions) {
+      if (auto op = dyn_cast<spmd::CommunicateOp>(action.op()))
+        read(op.getLabel());
+      for (StringRef node : nodeNames(action.op()->getLoc()))
+        read(node);
+    }
+}
+
+StringRef RankPrinter::subjectOfBucket(StringRef text) const {
+  auto found = bucketSubjects.find(bucketIn(text));
+  return found == bucketSubjects.end() ? StringRef() : found->second;
+}
+
+std::string RankPrinter::pointer(BodyStatement &statement, const Buffer &buffer,
+                                 Operation *user, bool isWritten) {
+  Operand operand(Operand::Kind::buffer);
+  operand.buffer = &buffer;
+  operand.isWritten = isWritten;
+  operand.type = elementTypeOf(buffer);
+  if (user)
+    operand.staged = spmd::stagedOffsetOf(user, buffer.op());
+  statement.identity += "%" + std::to_string(ringDepth(buffer, hasBatch));
+  operand.subject = buffer.name();
+  if (isLocal(buffer)) {
+    // A temporary is called after the value that was last written there.
+    PlaceContent &content = contentAt[buffer.offset.front()];
+    bool isGradient = currentSection == spmd::Section::backward;
+    if (isWritten && content.buffer != &buffer)
+      content = {&buffer, operand.subject, isGradient};
+    else if (isWritten && isGradient && !content.isGradient)
+      content = {&buffer, spmd::locationName(user->getLoc()), isGradient};
+    if (content.buffer)
+      operand.subject = content.subject;
+    if (content.isGradient &&
+        !StringRef(operand.subject).ends_with_insensitive("grad"))
+      operand.role = "grad";
+  } else if (buffer.purpose() == spmd::Purpose::bucket) {
+    operand.subject = subjectOfBucket(buffer.name());
+    operand.role = buffer.name().rsplit(" of ").first;
+  } else if (buffer.purpose() == spmd::Purpose::gradient ||
+             buffer.purpose() == spmd::Purpose::unreduced) {
+    operand.role = "grad";
+  }
+  return statement.add(std::move(operand));
+}
+
+//===----------------------------------------------------------------------===//
+// Statements
+//===----------------------------------------------------------------------===//
+
+/// Whether a launch belongs to a layer. Work on parameters and buckets is
+/// placed where it suits the communication, and so need not repeat with blocks.
+static bool computesLayer(const Phase &phase, spmd::LaunchOp launch) {
+  return launch.getStream() == spmd::Stream::compute &&
+         launch.getSection() != spmd::Section::update &&
+         llvm::none_of(launch->getOperands(), [&](Value operand) {
+           return phase.buffer(operand).purpose() == spmd::Purpose::bucket;
+         });
+}
+
+/// Returns the placeholder of a generated kernel. Kernels that differ only in a
+/// constant, as stochastic depth makes them, get one form.
+static std::string generatedCallee(const GeneratedKernel &kernel,
+                                   BodyStatement &statement) {
+  std::string title = StringRef(kernel.name).split('_').first.str();
+  statement.identity += title + llvm::join(kernel.parameters(""), ",");
+  return statement.literal("", title, kernel.name);
+}
+
+void RankPrinter::addLaunch(const Phase &phase, size_t action) {
   Launch launch(phase, phase.actions[action]);
   const Choice &choice = choices[&phase][action];
+  BodyStatement statement;
+  statement.launch = launch.op();
+  statement.isAnchor = computesLayer(phase, launch.op());
   std::vector<std::string> args = {
       stringifyStream(launch.op().getStream()).str()};
   bool isOwned = launch.op().getParts().has_value();
-  std::string own = isOwned ? sharesOf(phase, phase.actions[action]) : "";
+  std::string own =
+      isOwned ? statement.member("const Shares", "shares",
+                                 sharesOf(phase, phase.actions[action]))
+              : "";
   auto shard = [&](const Buffer &buffer) {
     bool isWhole = !buffer.shape.empty() && !buffer.op().getShard() &&
                    buffer.op().getBuffer() != launch.op().getDenseShard();
     return isOwned && isWhole ? " + " + own + ".begin" : "";
   };
   auto read = [&](const Buffer &buffer) {
-    return onDevice(launch.op(), buffer.op(), readName(os, buffer)) +
-           shard(buffer);
+    return pointer(statement, buffer, launch.op()) + shard(buffer);
   };
   auto written = [&](const Buffer &buffer) {
-    return onDevice(launch.op(), buffer.op(),
-                    writtenName(os, buffer, launch.op())) +
+    return pointer(statement, buffer, launch.op(), /*isWritten=*/true) +
            shard(buffer);
   };
-  std::string callee;
+  std::string callee, title;
   if (choice.call) {
     const GeneratedCall &call = *choice.call;
-    callee = call.kernel->name;
-    for (const Number &size : call.sizes)
-      args.push_back(isOwned ? own + ".count" : numbers.size(size));
+    callee = generatedCallee(*call.kernel, statement);
+    title = statement.operands.back().role;
+    for (const Number &size : call.sizes) {
+      args.push_back(isOwned
+                         ? own + ".count"
+                         : statement.number(Operand::Kind::size, "size", size));
+      if (statement.isAnchor)
+        statement.identity += braces(size);
+    }
     llvm::append_range(args, call.scalars);
     if (call.kernel->hasSmallState)
-      args.back() =
-          membersOf(launch) + ".from(" + (isOwned ? own + ".begin" : "0") + ")";
+      args.back() = membersOf(launch, statement) + ".from(" +
+                    (isOwned ? own + ".begin" : "0") + ")";
     for (auto [buffer, operand] :
          llvm::zip_equal(call.buffers, call.kernel->operands))
       args.push_back(operand.isRead ? read(*buffer) : written(*buffer));
     // A bad gradient is reported by where its parameter lives.
     if (const Buffer &updated = launch.output(0);
         call.kernel->isGuarded && spmd::isOnHost(updated.op())) {
-      std::string home = readName(os, updated);
-      args.push_back("UpdateGuard(rank, " +
-                     onDevice(launch.op(), updated.op(), home) + ", " + home +
-                     ")");
+      std::string device = pointer(statement, updated, launch.op());
+      args.push_back("UpdateGuard(rank, " + device + ", " +
+                     pointer(statement, updated, /*user=*/nullptr) + ")");
     } else if (call.kernel->isGuarded)
       args.push_back("UpdateGuard(rank)");
-    if (!call.preparation.empty() &&
-        printedPreparations.insert(llvm::join(call.preparation, "\n")).second)
-      for (const std::string &line : call.preparation)
-        os << "    " << line << '\n';
+    statement.preparation = call.preparation;
   } else {
-    callee = objects[choice.object].name;
-    llvm::append_range(args, callArguments(launch, numbers, read, written,
-                                           isOwned ? own + ".count" : ""));
+    const LibraryObject &object = objects[choice.object];
+    title = object.kernel.className;
+    if (object.element < 0)
+      callee = statement.member(title, title + " kernel", object.name);
+    else
+      callee = object.name + "[" +
+               statement.number(Operand::Kind::count, title, {object.element}) +
+               "]";
+    if (statement.isAnchor)
+      statement.identity += object.family;
+    llvm::append_range(args,
+                       callArguments(launch, numbers, statement, read, written,
+                                     isOwned ? own + ".count" : ""));
   }
   // Parameters that do not mix in a step stay where they are.
-  if (spmd::CommunicateOp mix = mixOf(launch.op())) {
-    os << "    if (" << peersOf(mix) << ".size() > 1)\n";
-    callee = "  " + callee;
-  }
-  printStatement(os, callee, args);
+  if (spmd::CommunicateOp mix = mixOf(launch.op()))
+    statement.opening = "if (" + peersOf(mix, statement) + ".size() > 1)";
+  statement.call(callee, args);
+  append(std::move(statement), title);
 }
 
 /// One of the parts of a move: pack, communicate, unpack, or slice.
-void RankPrinter::printMove(raw_ostream &os, const Phase &phase,
-                            size_t action) {
+void RankPrinter::addMove(const Phase &phase, size_t action) {
   Operation *op = phase.actions[action].op();
+  BodyStatement statement;
   std::vector<std::string> args;
   std::string part = "communicate";
   if (auto launch = dyn_cast<spmd::LaunchOp>(op)) {
+    statement.launch = launch;
     part = launch.getKernel().drop_front(StringRef("spmd.").size()).str();
     args.push_back(stringifyStream(launch.getStream()).str());
     for (Value input : launch.getInputs())
-      args.push_back(onDevice(op, input, readName(os, phase.buffer(input))));
-    Value output = launch.getOutputs()[0];
-    args.push_back(
-        onDevice(op, output, writtenName(os, phase.buffer(output), launch)));
+      args.push_back(pointer(statement, phase.buffer(input), op));
+    args.push_back(pointer(statement, phase.buffer(launch.getOutputs()[0]), op,
+                           /*isWritten=*/true));
   } else {
     auto communicate = cast<spmd::CommunicateOp>(op);
     args = {stringifyStream(communicate.getStream()).str(),
-            onDevice(op, communicate.getBuffer(),
-                     readName(os, phase.buffer(communicate.getBuffer()))),
-            callSite(phase, action)};
+            pointer(statement, phase.buffer(communicate.getBuffer()), op),
+            callSite(statement, phase, action)};
   }
-  printStatement(os, moves.name(choices[&phase][action].move) + "." + part,
-                 args);
+  statement.call(moves.name(choices[&phase][action].move) + "." + part, args);
+  append(std::move(statement), part);
 }
 
-void RankPrinter::printCopy(raw_ostream &os, const Phase &phase,
-                            spmd::CopyOp copy) {
+void RankPrinter::addCopy(const Phase &phase, spmd::CopyOp copy) {
   const Buffer &buffer = phase.buffer(copy.getBuffer());
-  std::string host = readName(os, buffer);
-  std::string device =
-      "at<std::byte>(" + std::to_string(copy.getStaged()) + ")";
-  std::string bytes = numbers.size(bytesOfBuffer(buffer));
+  BodyStatement statement;
+  std::string host = pointer(statement, buffer, /*user=*/nullptr);
+  std::string device = "at<std::byte>(" +
+                       statement.number(Operand::Kind::count, "staged at",
+                                        {int64_t(copy.getStaged())}) +
+                       ")";
+  std::string bytes =
+      statement.number(Operand::Kind::size, "bytes", bytesOfBuffer(buffer));
+  for (Operand &operand : llvm::drop_begin(statement.operands))
+    operand.subject = statement.operands.front().subject;
   if (copy.getStream() == spmd::Stream::upload)
-    printStatement(os, "rank.copyToDevice", {device, host, bytes});
+    statement.call("rank.copyToDevice", {device, host, bytes});
   else
-    printStatement(os, "rank.copyToHost", {host, device, bytes});
+    statement.call("rank.copyToHost", {host, device, bytes});
+  append(std::move(statement), stringifyStream(copy.getStream()));
 }
 
-void RankPrinter::printGather(raw_ostream &os) {
-  std::string calls, owned;
-  auto print = [&](const Phase &phase, const Action &action, StringRef function,
-                   Value value) {
-    std::string head = "    " +
-                       communicatorOf(CommunicatorKey(action.sharded())) + "." +
-                       function.str() + "(";
-    std::vector<std::string> args = {"comm", memberNames[&phase.buffer(value)],
-                                     sharesOf(phase, action) + ".counts"};
+void RankPrinter::addEvent(spmd::Stream stream, StringRef verb, int64_t event) {
+  BodyStatement statement;
+  statement.head = (stringifyStream(stream) + "." + verb + "(").str() +
+                   statement.number(Operand::Kind::event, "", {event}) + ");";
+  statement.isLead = verb == "wait" || !upcoming.comment.empty();
+  append(std::move(statement), verb);
+}
+
+void RankPrinter::addMessage(const Phase &phase, Operation *op) {
+  BodyStatement statement;
+  std::string text;
+  llvm::raw_string_ostream os(text);
+  if (auto transfer = dyn_cast<spmd::TransferOp>(op)) {
+    channels.printTransfer(os, 4, phase, transfer, [&](size_t k) {
+      return std::to_string(
+          cast<spmd::MessageAttr>(transfer.getMessages()[k]).getBatch());
+    });
+  } else {
+    auto await = cast<spmd::AwaitOp>(op);
+    channels.printAwait(os, phase, await, hasBatch ? "batch" : "0");
+    if (hasBatch && await.getChannelAttr())
+      statement.parameter = "batch";
+  }
+  statement.head = StringRef(text).trim();
+  if (!text.empty())
+    append(std::move(statement), op->getName().stripDialect());
+}
+
+void RankPrinter::collectGather() {
+  RankFunction gather, owned;
+  auto addCall = [&](const Phase &phase, const Action &action,
+                     StringRef function, Value value) {
+    BodyStatement &call = gather.statements.emplace_back();
+    call.title = function;
+    const Buffer &buffer = phase.buffer(value);
+    if (std::optional<int64_t> at = spmd::stagedOffsetOf(action.op(), value)) {
+      SmallVector<std::string> home = {
+          pointer(call, buffer, /*user=*/nullptr),
+          call.number(Operand::Kind::size, "bytes", bytesOfBuffer(buffer)),
+          call.number(Operand::Kind::count, "staged at", {*at})};
+      call.opening = "throughDevice(" + llvm::join(home, ", ") + ", [&] {";
+      call.closing = "});";
+    }
+    std::vector<std::string> args = {
+        "comm", pointer(call, buffer, action.op()),
+        call.member("const Shares", "shares", sharesOf(phase, action)) +
+            ".counts"};
     if (function == "fetch")
       args.push_back(std::to_string(workersOf(action.sharded())));
-    llvm::raw_string_ostream line(calls);
-    std::optional<int64_t> staged = spmd::stagedOffsetOf(action.op(), value);
-    if (staged) {
-      line << "    throughDevice(" << args[1] << ", "
-           << numbers.size(bytesOfBuffer(phase.buffer(value))) << ", "
-           << *staged << ", [&] {\n";
-      args[1] = onDevice(action.op(), value, args[1]);
-      head.insert(0, "  ");
-    }
-    printList(line, head, args, ");", head.size() < 40 ? head.size() : 8);
-    if (staged)
-      line << "    });\n";
+    call.call(communicatorOf(CommunicatorKey(action.sharded())) + "." +
+                  function.str(),
+              args);
+  };
+  auto addShard = [&](const Phase &phase, const Action &action, Value state) {
+    BodyStatement &shard = owned.statements.emplace_back();
+    shard.title = "shard";
+    SmallVector<std::string> fields = {
+        pointer(shard, phase.buffer(state), /*user=*/nullptr),
+        shard.member("const Shares", "shares", sharesOf(phase, action))};
+    shard.head = llvm::join(fields, ", ");
   };
   for (const Phase &phase : group.phases)
     for (const Action &action : phase.actions) {
@@ -360,69 +486,92 @@ void RankPrinter::printGather(raw_ostream &os) {
       auto push = dyn_cast<spmd::CommunicateOp>(action.op());
       if (push && hasServers &&
           push.getKind() == spmd::Collective::reduce_scatter)
-        print(phase, action, "fetch", push.getBuffer());
+        addCall(phase, action, "fetch", push.getBuffer());
       auto launch = dyn_cast<spmd::LaunchOp>(action.op());
       if (!launch)
         continue;
       for (Value state : launch.getOutputs().drop_front())
         if (!spmd::shardOf(state) &&
             llvm::is_contained(launch.getInputs(), state))
-          owned += "        {" + memberNames[&phase.buffer(state)] + ", " +
-                   sharesOf(phase, action) + "},\n";
+          addShard(phase, action, state);
       if (hasServers)
         continue;
       // The parameters come first, and have been fetched.
       for (Value value : launch.getInputs().drop_front())
         if (!phase.buffer(value).shape.empty() && !spmd::shardOf(value))
-          print(phase, action, "allGather", value);
+          addCall(phase, action, "allGather", value);
     }
-  if (!calls.empty())
-    os << "\n  void gather() override {\n" << calls << "  }\n";
-  if (!owned.empty())
-    os << "\n  std::vector<OwnedShard> ownedShards() override {\n    return {\n"
-       << owned << "    };\n  }\n";
+  gather.name = "gather";
+  gather.head = "  void gather() override {\n";
+  if (!gather.statements.empty())
+    functions.push_back(std::move(gather));
+  if (owned.statements.empty())
+    return;
+  // A short program returns a list, and a long one fills it, perhaps in a loop.
+  bool appends = isLong(group);
+  owned.name = "own";
+  owned.head = "  std::vector<OwnedShard> ownedShards() override {\n";
+  owned.head +=
+      appends ? "    std::vector<OwnedShard> owned;\n" : "    return {\n";
+  owned.foot.insert(0, appends ? "    return owned;\n" : "    };\n");
+  for (BodyStatement &shard : owned.statements) {
+    shard.head = appends ? "owned.emplace_back(" + shard.head + ");"
+                         : "    {" + shard.head + "},";
+    shard.parameter = "owned";
+  }
+  functions.push_back(std::move(owned));
 }
 
 std::string RankPrinter::callTable(const Phase &phase) const {
   return "k" + typeCase(phase.name) + "Calls" + number;
 }
 
-std::string RankPrinter::callSite(const Phase &phase, size_t action) {
-  return callTable(phase) + "[" + std::to_string(choices[&phase][action].site) +
+std::string RankPrinter::callSite(Statement &statement, const Phase &phase,
+                                  size_t action) {
+  return callTable(phase) + "[" +
+         statement.number(Operand::Kind::site, "call",
+                          {choices[&phase][action].site}) +
          "]";
 }
 
 void RankPrinter::printCalls(raw_ostream &os) {
   for (const Phase &phase : group.phases) {
-    bool isFirst = true;
+    std::string rows;
+    llvm::raw_string_ostream rowStream(rows);
+    int count = 0;
     for (auto [action, choice] :
          llvm::zip_equal(phase.actions, choices[&phase])) {
       auto op = dyn_cast<spmd::CommunicateOp>(action.op());
       if (!op)
         continue;
-      if (isFirst) {
-        printComment(os,
-                     "What " + phase.name +
-                         "() communicates, in this order: what is sent, the "
-                         "layer it serves, its place.",
-                     0, "/// ");
-        os << "constexpr CallSite " << callTable(phase) << "[] = {\n";
-      }
-      isFirst = false;
+      ++count;
       std::vector<std::string> fields = {stringLiteral(op.getLabel()),
                                          stringLiteral(spmd::layerName(op)),
                                          std::to_string(choice.site)};
       if (op->hasAttr(dist::kDowncastAttr))
         fields.emplace_back("/*downcasts=*/true");
-      printList(os, "    {", fields, "},", 5);
+      printList(rowStream, "    {", fields, "},", 5);
     }
-    if (!isFirst)
-      os << "};\n\n";
+    if (count == 0)
+      continue;
+    printComment(os,
+                 "What " + phase.name +
+                     "() communicates, in this order: what is sent, the "
+                     "layer it serves, its place.",
+                 0, "/// ");
+    std::string table = "CallSite " + callTable(phase);
+    std::string definition = table + "[] = {\n" + rows + "};\n\n";
+    // All that grows with the depth of a model stands behind its code.
+    if (hasBlocks()) {
+      os << "extern const " << table << '[' << count << "];\n\n";
+      tableRows += "const " + definition;
+    } else {
+      os << "constexpr " << definition;
+    }
   }
 }
 
-void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
-                           spmd::CommunicateOp op) {
+void RankPrinter::noteWhy(const Phase &phase, spmd::CommunicateOp op) {
   const Buffer &buffer = phase.buffer(op.getBuffer());
   std::string over = " over";
   for (auto axis : op.getAxes().getAsRange<StringAttr>())
@@ -453,13 +602,11 @@ void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
             std::to_string(elements.front() *
                            (buffer.elementType.getIntOrFloatBitWidth() / 8)) +
             " bytes)";
-  separate(os);
-  printComment(os, text, 4);
+  note(text);
   currentNodes.clear();
 }
 
-void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,
-                                   size_t action) {
+void RankPrinter::addCommunicate(const Phase &phase, size_t action) {
   auto op = cast<spmd::CommunicateOp>(phase.actions[action].op());
   const Buffer &buffer = phase.buffer(op.getBuffer());
   bool isOwned = op.getParts().has_value();
@@ -471,11 +618,14 @@ void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,
     kind = isFetch ? "allGather" : "reduceScatter";
   if (hasServers && isOwned)
     kind = isFetch ? "fetch" : "push";
+  BodyStatement statement;
   std::vector<std::string> args = {
-      stringifyStream(op.getStream()).str(),
-      onDevice(op, op.getBuffer(), readName(os, buffer)),
-      isOwned ? sharesOf(phase, phase.actions[action]) + ".counts"
-              : numbers.size(buffer.elements())};
+      stringifyStream(op.getStream()).str(), pointer(statement, buffer, op),
+      isOwned
+          ? statement.member("const Shares", "shares",
+                             sharesOf(phase, phase.actions[action])) +
+                ".counts"
+          : statement.number(Operand::Kind::size, "size", buffer.elements())};
   if (isBroadcast)
     args.push_back("0"); // from the first rank
   else if (!isFetch)
@@ -484,11 +634,12 @@ void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,
     args.push_back(std::to_string(workersOf(op)));
   if (auto algorithm = op.getAlgorithm())
     args.push_back("Algorithm::" + stringifyEnum(*algorithm).str());
-  args.push_back(callSite(phase, action));
+  args.push_back(callSite(statement, phase, action));
   std::string group = op.getKind() == spmd::Collective::mix
-                          ? peersOf(op)
+                          ? peersOf(op, statement)
                           : communicatorOf(CommunicatorKey(op));
-  printStatement(os, group + "." + kind, args);
+  statement.call(group + "." + kind, args);
+  append(std::move(statement), kind);
 }
 
 } // namespace partita::codegen

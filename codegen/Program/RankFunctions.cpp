@@ -9,6 +9,7 @@
 #include "codegen/Program/StepPrinter.h"
 #include "dialects/SPMD/IR/Offload.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/raw_ostream.h"
 
 using namespace mlir;
@@ -49,7 +50,7 @@ std::string RankPrinter::bringIntoScope(raw_ostream &os, const Buffer &buffer,
 
 std::string RankPrinter::readName(raw_ostream &os, const Buffer &buffer) {
   if (!isLocal(buffer))
-    return memberNames[&buffer];
+    return *usedMembers.insert(memberNames[&buffer]).first;
   // A saved value has the same name in the backward function.
   if (auto it = locals.find(&buffer); it != locals.end())
     return bringIntoScope(os, buffer, it->second);
@@ -116,25 +117,28 @@ static std::string joinNames(ArrayRef<StringRef> names, StringRef separator,
   return text;
 }
 
-void RankPrinter::separate(raw_ostream &os) {
-  if (!isFirstLine)
+void RankPrinter::note(const std::string &comment) {
+  llvm::raw_string_ostream os(upcoming.above);
+  if (!std::exchange(isFirstLine, false))
     os << '\n';
-  isFirstLine = false;
+  printComment(os, comment, 4);
+  upcoming.comment = comment;
 }
 
-void RankPrinter::printSection(raw_ostream &os, Section section) {
+void RankPrinter::noteSection(Section section) {
   if (section == currentSection)
     return;
   currentSection = section;
   currentNodes.clear();
-  separate(os);
   std::string line = "    // ---- " + stringifyEnum(section).str() + " ";
-  os << line << std::string(80 - line.size(), '-') << '\n';
+  upcoming.rule = line + std::string(80 - line.size(), '-') + '\n';
+  upcoming.above +=
+      (std::exchange(isFirstLine, false) ? "" : "\n") + upcoming.rule;
 }
 
 /// Says which nodes of the model the next launches compute, and how their
 /// layer is split.
-void RankPrinter::printNodes(raw_ostream &os, spmd::LaunchOp launch) {
+void RankPrinter::noteNodes(spmd::LaunchOp launch) {
   SmallVector<StringRef> nodes = nodeNames(launch.getLoc());
   if (nodes == currentNodes || nodes.empty())
     return;
@@ -143,7 +147,7 @@ void RankPrinter::printNodes(raw_ostream &os, spmd::LaunchOp launch) {
   // step() has explained the layers that the other phases compute, too.
   if (!explainsLayers) {
     isFirstLine = false;
-    return printLayer(os, launch.getLoc(), section);
+    return addLayer(launch.getLoc(), section);
   }
   std::string text = section == Section::backward ? "gradient of " : "";
   text += section == Section::update ? commentText(nodes[0], 600)
@@ -160,18 +164,24 @@ void RankPrinter::printNodes(raw_ostream &os, spmd::LaunchOp launch) {
                 " over " + commentText(axis.getValue());
     text += cuts.empty() ? ", whole on every rank" : ", " + cuts;
   }
-  separate(os);
-  printComment(os, text, 4);
+  note(text);
   // The compute stream does not get there.
   if (launch.getStream() == spmd::Stream::compute)
-    printLayer(os, launch.getLoc(), section);
+    addLayer(launch.getLoc(), section);
 }
 
-void RankPrinter::printLayer(raw_ostream &os, Location loc, Section section) {
-  std::vector<std::string> args = {stringLiteral(spmd::layerName(loc))};
+void RankPrinter::addLayer(Location loc, Section section) {
+  BodyStatement statement;
+  std::vector<std::string> args = {statement.literal(
+      "const char *", "name", stringLiteral(spmd::layerName(loc)))};
+  if (SmallVector<StringRef> nodes = nodeNames(loc); !nodes.empty())
+    statement.operands[0].subject =
+        nodes[0].starts_with("bucket ") ? subjectOfBucket(nodes[0]) : nodes[0];
   if (section != Section::forward)
     args.push_back(stringLiteral(stringifyEnum(section)));
-  printList(os, "    layer(", args, ");", 10);
+  statement.call("layer", args);
+  statement.isLead = true;
+  append(std::move(statement), "layer");
 }
 
 /// The communication that sends what `launch`, at or behind `action`, packs.
@@ -203,40 +213,51 @@ static spmd::CommunicateOp arrivalOf(const Phase &phase, size_t action,
 // Functions
 //===----------------------------------------------------------------------===//
 
-void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
+void RankPrinter::append(BodyStatement statement, StringRef title) {
+  BodyStatement notes = std::exchange(upcoming, {});
+  statement.above = std::move(notes.above);
+  statement.comment = std::move(notes.comment);
+  statement.rule = std::move(notes.rule);
+  statement.title = title;
+  statement.section = currentSection;
+  functions.back().statements.push_back(std::move(statement));
+}
+
+void RankPrinter::collectPhase(const Phase &phase) {
   explainsLayers = phase.kind == spmd::Phase::step;
   hasBatch = false;
-  forgetLocals();
+  contentAt.clear();
   if (phase.schedules.empty()) {
-    os << "  void " << phase.name << "() override {\n";
+    RankFunction &function = functions.emplace_back();
+    function.phase = &phase;
+    function.name = phase.name;
+    function.head = "  void " + phase.name + "() override {\n";
     isFirstLine = true;
     currentSection.reset();
-    return printBody(os, phase, phase.fragments.front());
+    return collectBody(phase, phase.fragments.front());
   }
   StepPrinter step(phase, numbers, channels);
-  step.printSchedule(os);
   for (Fragment fragment : phase.fragments) {
     if (!step.hasFunction(fragment))
       continue;
     spmd::FragmentKind kind = fragment.op.getKind();
+    RankFunction &function = functions.emplace_back();
+    function.phase = &phase;
+    function.name = functionName(fragment.op);
     // The last micro-batch uses the names of the others again.
-    if (step.beginsBatch(fragment))
-      forgetLocals();
-    os << '\n';
-    isFirstLine = !step.printHead(os, fragment);
-    hasBatch = step.takesBatch(fragment);
+    function.forgetsLocals = step.beginsBatch(fragment);
+    llvm::raw_string_ostream head(function.head);
+    isFirstLine = !step.printHead(head, fragment);
+    function.hasBatch = hasBatch = step.takesBatch(fragment);
     // The function's name already says with which section it begins.
     currentSection = kind == spmd::FragmentKind::weights
                          ? Section::backward
                          : spmd::symbolizeSection(stringifyEnum(kind));
-    printBody(os, phase, fragment);
+    collectBody(phase, fragment);
   }
 }
 
-void RankPrinter::printBody(raw_ostream &os, const Phase &phase,
-                            const Fragment &fragment) {
-  inScope.clear();
-  printedPreparations.clear();
+void RankPrinter::collectBody(const Phase &phase, const Fragment &fragment) {
   currentNodes.clear();
   bool explained = false;
   // The communication that the latest comment is about.
@@ -254,7 +275,7 @@ void RankPrinter::printBody(raw_ostream &os, const Phase &phase,
       next = phase.actions[k].op();
     if (auto communicate = dyn_cast<spmd::CommunicateOp>(next)) {
       if (!explained)
-        printWhy(os, phase, communicate);
+        noteWhy(phase, communicate);
       explained = next != op;
       shown = communicate;
     }
@@ -263,52 +284,148 @@ void RankPrinter::printBody(raw_ostream &os, const Phase &phase,
       // Updates on the comm stream stand among the backward pass.
       if (phase.kind == spmd::Phase::step &&
           launch.getStream() == spmd::Stream::compute)
-        printSection(os, launch.getSection());
+        noteSection(launch.getSection());
       // A pack begins what the communication behind it is for.
       spmd::CommunicateOp sent = communicationOf(phase, i, launch);
       if (sent && !explained) {
-        printWhy(os, phase, sent);
-        printLayer(os, launch.getLoc(), launch.getSection());
+        noteWhy(phase, sent);
+        addLayer(launch.getLoc(), launch.getSection());
         explained = true;
       } else if (!isPartOfMove(launch) || launch.isSlice()) {
-        printNodes(os, launch);
+        noteNodes(launch);
         shown = {};
       }
       // What was computed meanwhile stands between the two.
       spmd::CommunicateOp arrived = arrivalOf(phase, i, launch);
       if (arrived && arrived != shown) {
-        separate(os);
-        printComment(os, commentText(arrived.getLabel(), 600) + ": arrives", 4);
-        printLayer(os, launch.getLoc(), launch.getSection());
+        note(commentText(arrived.getLabel(), 600) + ": arrives");
+        addLayer(launch.getLoc(), launch.getSection());
         currentNodes.clear();
         shown = arrived;
       }
     }
     if (choices[&phase][i].move >= 0) {
-      printMove(os, phase, i);
+      addMove(phase, i);
       continue;
     }
     if (isa<spmd::LaunchOp>(op))
-      printLaunch(os, phase, i);
+      addLaunch(phase, i);
     if (isa<spmd::CommunicateOp>(op))
-      printCommunicate(os, phase, i);
+      addCommunicate(phase, i);
     if (auto copy = dyn_cast<spmd::CopyOp>(op))
-      printCopy(os, phase, copy);
-    if (auto transfer = dyn_cast<spmd::TransferOp>(op))
-      channels.printTransfer(os, 4, phase, transfer, [&](size_t k) {
-        return std::to_string(
-            cast<spmd::MessageAttr>(transfer.getMessages()[k]).getBatch());
-      });
-    if (auto await = dyn_cast<spmd::AwaitOp>(op))
-      channels.printAwait(os, phase, await, hasBatch ? "batch" : "0");
+      addCopy(phase, copy);
+    if (isa<spmd::TransferOp, spmd::AwaitOp>(op))
+      addMessage(phase, op);
     if (auto record = dyn_cast<spmd::RecordOp>(op))
-      os << "    " << stringifyStream(record.getStream()) << ".record("
-         << eventNames[{&phase, record.getEvent()}] << ");\n";
+      addEvent(record.getStream(), "record", record.getEvent());
     if (auto wait = dyn_cast<spmd::WaitOp>(op))
-      os << "    " << stringifyStream(wait.getStream()) << ".wait("
-         << eventNames[{&phase, wait.getEvent()}] << ");\n";
+      addEvent(wait.getStream(), "wait", wait.getEvent());
   }
-  os << "  }\n";
+}
+
+std::string RankPrinter::codeOf(raw_ostream &os, const RankFunction &function,
+                                const BodyStatement &statement,
+                                const Operand &operand) {
+  switch (operand.kind) {
+  case Operand::Kind::literal:
+  case Operand::Kind::member:
+    return operand.texts.front();
+  case Operand::Kind::size:
+    return numbers.size(operand.number);
+  case Operand::Kind::count:
+  case Operand::Kind::site:
+    return numbers.count(operand.number, operand.role);
+  case Operand::Kind::event:
+    return eventNames[{function.phase, operand.number.front()}].name;
+  case Operand::Kind::buffer:
+    break;
+  }
+  currentSection = statement.section;
+  std::string name = operand.isWritten
+                         ? writtenName(os, *operand.buffer, statement.launch)
+                         : readName(os, *operand.buffer);
+  return operand.staged
+             ? "staged(" + name + ", " + std::to_string(*operand.staged) + ")"
+             : name;
+}
+
+void RankPrinter::printStatement(raw_ostream &os, const RankFunction &function,
+                                 const BodyStatement &statement) {
+  std::vector<std::string> code;
+  for (const Operand &operand : statement.operands)
+    code.push_back(codeOf(os, function, statement, operand));
+  if (printedPreparations.insert(llvm::join(statement.preparation, "\n"))
+          .second)
+    for (const std::string &line : statement.preparation)
+      os << "    " << line << '\n';
+  statement.print(os, code, 4);
+}
+
+/// Prints the calls of a block's instances [first, last].
+static void printCallsOfBlock(raw_ostream &os, const Block &block, size_t first,
+                              size_t last, StringRef rows,
+                              StringRef arguments) {
+  if (!block.moduleOf[first].empty() && !block.moduleOf[last].empty())
+    printComment(os,
+                 block.moduleOf[first] +
+                     (first == last ? "" : " to " + block.moduleOf[last]),
+                 4);
+  if (first < last)
+    os << "    for (int i = " << first << "; i < " << last + 1 << "; ++i)\n  ";
+  os << "    " << block.function << '(' << rows << '['
+     << (first < last ? "i" : std::to_string(first)) << ']' << arguments
+     << ");\n";
+}
+
+void RankPrinter::printFunction(raw_ostream &os, const RankFunction &function) {
+  if (function.forgetsLocals)
+    forgetLocals();
+  hasBatch = function.hasBatch;
+  inScope.clear();
+  printedPreparations.clear();
+
+  std::string blockText;
+  llvm::raw_string_ostream blockStream(blockText);
+  std::vector<std::pair<std::string, std::string>> rowsAndArguments;
+  // This maps the first statement of each instance to its block and row.
+  std::map<size_t, std::pair<size_t, size_t>> instances;
+  for (auto [b, block] : llvm::enumerate(function.blocks)) {
+    rowsAndArguments.push_back(printBlock(blockStream, function, block));
+    for (auto [row, instance] : llvm::enumerate(block.repeat.instances))
+      instances[instance.begin] = {b, row};
+  }
+
+  os << '\n' << function.head;
+  bool followsLoop = false;
+  for (size_t i = 0; i < function.statements.size();) {
+    const BodyStatement &statement = function.statements[i];
+    auto found = instances.find(i);
+    if (found == instances.end()) {
+      if (std::exchange(followsLoop, false) && statement.above.empty())
+        os << '\n';
+      os << statement.above;
+      printStatement(os, function, statement);
+      ++i;
+      continue;
+    }
+    auto [b, first] = found->second;
+    ArrayRef<Repeat::Instance> all = function.blocks[b].repeat.instances;
+    size_t last = first;
+    while (last + 1 < all.size() && all[last + 1].begin == all[last].end)
+      ++last;
+    os << (i > 0 ? "\n" : "") << statement.rule;
+    printCallsOfBlock(os, function.blocks[b], first, last,
+                      rowsAndArguments[b].first, rowsAndArguments[b].second);
+    // What the blocks have written must not go by the name of an older value.
+    for (; i < all[last].end; ++i)
+      for (const Operand &operand : function.statements[i].operands)
+        if (operand.isWritten) {
+          locals.erase(operand.buffer);
+          latestAt.erase(placeOf(*operand.buffer));
+        }
+    followsLoop = true;
+  }
+  os << function.foot << blockText;
 }
 
 } // namespace partita::codegen

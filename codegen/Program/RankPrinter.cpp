@@ -79,6 +79,10 @@ RankPrinter::RankPrinter(const Schedule &schedule, const Group &group,
   for (const Phase &phase : group.phases)
     shared.names.reserve(callTable(phase));
   StepPrinter::reserveNames(group, shared.names);
+  // These are locals of ownedShards() and of the functions that fill arrays.
+  if (isLong(group))
+    for (StringRef local : {"owned", "all", "row"})
+      shared.names.reserve(local);
 }
 
 //===----------------------------------------------------------------------===//
@@ -128,6 +132,15 @@ LogicalResult RankPrinter::prepare() {
   for (const Phase &phase : group.phases)
     if (failed(chooseKernels(phase)))
       return failure();
+  if (isLong(group))
+    collectArrays();
+  collectBucketSubjects();
+  for (const Phase &phase : group.phases)
+    collectPhase(phase);
+  collectGather();
+  if (isLong(group))
+    for (RankFunction &function : functions)
+      findBlocks(function);
   collectEvents();
   return success();
 }
@@ -219,7 +232,10 @@ LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
       std::string hint =
           nodes.empty() ? camelCase(kernel->className) : camelCase(nodes[0]);
       it->second = static_cast<int>(objects.size());
-      objects.push_back({*kernel, names.make(hint + suffix)});
+      std::string family = stringifyStream(op.getStream()).str();
+      for (Value operand : op->getOperands())
+        family += braces(phase.buffer(operand).elements());
+      objects.push_back({*kernel, names.make(hint + suffix), family});
     }
     choice.object = it->second;
   }
@@ -237,14 +253,26 @@ void RankPrinter::collectEvents() {
       auto stream = action.op()->getAttrOfType<spmd::StreamAttr>("stream");
       if (!event || !stream || !spmd::isCopyStream(stream.getValue()))
         continue;
-      if (std::string &name = eventNames[{&phase, event.getInt()}];
-          name.empty())
-        name = "copyEvents[" + std::to_string(copyEvents++) + "]";
+      usesCopyStreams = true;
+      EventName &copy = eventNames[{&phase, event.getInt()}];
+      copy.role = stringifyStream(stream.getValue()).str() + " event";
+      if (copy.name.empty())
+        copy.name = "copyEvents[" + std::to_string(copyEvents++) + "]";
     }
     numCopyEvents = std::max(numCopyEvents, copyEvents);
     std::map<std::string, size_t> used;
-    auto give = [&](int64_t event, const std::string &hint) {
-      std::string &name = eventNames[{&phase, event}];
+    std::set<int64_t> given;
+    auto give = [&](int64_t event, const std::string &hint, StringRef label,
+                    StringRef role) {
+      EventName &entry = eventNames[{&phase, event}];
+      if (given.insert(event).second && !role.empty()) {
+        entry.subject = subjectOfBucket(label);
+        StringRef verb = label.contains("bucket ")
+                             ? label.split("bucket ").first
+                             : StringRef();
+        entry.role = (verb + role).str();
+      }
+      std::string &name = entry.name;
       if (!name.empty())
         return;
       std::vector<std::string> &known = pool[hint];
@@ -256,13 +284,14 @@ void RankPrinter::collectEvents() {
       name = known[next++];
     };
     // What action `i` waits for and what marks its end.
-    auto giveAround = [&](size_t i, spmd::Stream stream,
-                          const std::string &before, const std::string &after) {
+    auto giveAround = [&](size_t i, spmd::Stream stream, StringRef label,
+                          StringRef fallback, StringRef before) {
+      std::string hint = camelCase(label.split(':').first, fallback, 32);
       for (size_t k = i; k-- > 0;) {
         auto wait = dyn_cast<spmd::WaitOp>(phase.actions[k].op());
         if (!wait || wait.getStream() != stream)
           break;
-        give(wait.getEvent(), before);
+        give(wait.getEvent(), hint + before.str(), label, before);
       }
       // An update may follow on the same stream.
       size_t end = i + 1;
@@ -275,26 +304,22 @@ void RankPrinter::collectEvents() {
       if (end < phase.actions.size())
         if (auto record = dyn_cast<spmd::RecordOp>(phase.actions[end].op()))
           if (record.getStream() == stream)
-            give(record.getEvent(), after);
+            give(record.getEvent(), hint + "Done", label, "Done");
     };
     for (size_t i = 0; i < phase.actions.size(); ++i) {
-      if (auto op = dyn_cast<spmd::CommunicateOp>(phase.actions[i].op())) {
-        std::string hint =
-            camelCase(op.getLabel().split(':').first, "communication", 32);
-        giveAround(i, op.getStream(), hint + "Ready", hint + "Done");
-      }
+      if (auto op = dyn_cast<spmd::CommunicateOp>(phase.actions[i].op()))
+        giveAround(i, op.getStream(), op.getLabel(), "communication", "Ready");
       // Updates of buckets, once nobody reads the old parameters.
       auto launch = dyn_cast<spmd::LaunchOp>(phase.actions[i].op());
       if (!launch || launch.getStream() != spmd::Stream::comm)
         continue;
       SmallVector<StringRef> nodes = nodeNames(launch.getLoc());
-      std::string hint = camelCase(
-          nodes.empty() ? "" : nodes.front().split(':').first, "launch", 32);
-      giveAround(i, launch.getStream(), hint + "Read", hint + "Done");
+      giveAround(i, launch.getStream(), nodes.empty() ? "" : nodes.front(),
+                 "launch", "Read");
     }
     for (const Action &action : phase.actions)
       if (auto record = dyn_cast<spmd::RecordOp>(action.op()))
-        give(record.getEvent(), "event");
+        give(record.getEvent(), "event", "", "");
   }
 }
 
@@ -319,22 +344,24 @@ std::string RankPrinter::describe(const Buffer &buffer) {
   return "[" + text + "]";
 }
 
-std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
-  bool isMember = !isLocal(buffer);
+std::string RankPrinter::elementTypeOf(const Buffer &buffer) const {
   std::string type = cType(buffer.elementType, shared.generated.halves);
   // Copies move elements that no kernel computes with.
-  if (type.empty())
-    type = "std::byte";
+  return type.empty() ? "std::byte" : type;
+}
+
+std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
+  bool isMember = !isLocal(buffer);
+  std::string type = elementTypeOf(buffer);
   // Temporaries share memory, so that their offsets have no good names.
   std::string hint = isMember ? name.str() + "At" : "t";
   std::string offset = numbers.offset(buffer.offset, hint);
   if (spmd::isOnHost(buffer.op()) && llvm::all_equal(buffer.offset))
     offset = "kHostArena + " +
              std::to_string(buffer.offset.front() - spmd::kHostArena);
-  int64_t depth = buffer.op().getDepth();
-  if (buffer.hasSlots() && depth == 0)
+  if (isInSlot(buffer))
     offset += " + slot * " + numbers.count(buffer.stride, "stride");
-  else if (buffer.hasSlots() && depth > 1 && hasBatch)
+  else if (int64_t depth = ringDepth(buffer, hasBatch))
     offset += " + batch % " + std::to_string(depth) + " * " +
               numbers.count(buffer.stride, "stride");
   return type + " *" + (isMember ? "const " : "") + name.str() + " = at<" +
@@ -345,15 +372,27 @@ std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
 // Text
 //===----------------------------------------------------------------------===//
 
+StringRef RankPrinter::placeInGroup() const {
+  return schedule.groups.size() > 1 ? "kPlaceInGroup[rank.rankClass]"
+                                    : "rank.rankClass";
+}
+
 void RankPrinter::print(raw_ostream &os) {
   std::string phases;
   llvm::raw_string_ostream phaseStream(phases);
   for (const Phase &phase : group.phases) {
-    if (&phase != &group.phases.front())
+    forgetLocals();
+    if (!phase.schedules.empty()) {
       phaseStream << '\n';
-    printPhase(phaseStream, phase);
+      StepPrinter(phase, numbers, channels).printSchedule(phaseStream);
+    }
+    for (const RankFunction &function : functions)
+      if (function.phase == &phase)
+        printFunction(phaseStream, function);
   }
-  printGather(phaseStream);
+  for (const RankFunction &function : functions)
+    if (!function.phase)
+      printFunction(phaseStream, function);
   std::string memberText;
   llvm::raw_string_ostream memberStream(memberText);
   printMembers(memberStream);
@@ -389,16 +428,13 @@ void RankPrinter::print(raw_ostream &os) {
             "recorded.",
       0, "/// ");
   os << "class " << className << " final : public RankProgram {\npublic:\n"
-     << constructor << phases << "\nprivate:\n";
-  if (!numbers.empty()) {
-    os << "  const " << typeName << " &s = " << tableName << "[";
-    if (schedule.groups.size() > 1)
-      os << "kPlaceInGroup[rank.rankClass]";
-    else
-      os << "rank.rankClass";
-    os << "];\n\n";
-  }
+     << constructor << StringRef(phases).ltrim('\n') << "\nprivate:\n";
+  if (!numbers.empty())
+    os << "  const " << typeName << " &s = " << tableName << "["
+       << placeInGroup() << "];\n\n";
   os << memberText << "};\n";
+  if (!tableRows.empty())
+    os << '\n' << StringRef(tableRows).drop_back();
 }
 
 void RankPrinter::printNumbers(raw_ostream &os) const {
@@ -427,12 +463,13 @@ void RankPrinter::printMembers(raw_ostream &os) {
       {spmd::Purpose::bucket, "Neighbouring tensors as one piece."},
       {spmd::Purpose::result, "Results."}};
   spmd::Purpose last = spmd::Purpose::temporary;
-  bool isFirst = true;
+  bool isFirst = true, isRolled = hasBlocks();
   // By purpose, in the order of their first use.
   for (auto [purpose, title] : kTitles)
     for (const Member &member : members) {
       const Buffer &buffer = *member.buffer;
-      if (buffer.purpose() != purpose)
+      if (buffer.purpose() != purpose ||
+          (isRolled && !usedMembers.count(member.name)))
         continue;
       if (purpose != last)
         os << (isFirst ? "" : "\n") << "  // " << title << '\n';
@@ -452,7 +489,11 @@ void RankPrinter::printMembers(raw_ostream &os) {
     os << "\n  // Points that one stream records and the other waits for.\n";
   if (!events.empty())
     printList(os, "  Event ", events, ";", 8);
-  if (numCopyEvents > 0)
+  if (numBlockEvents > 0)
+    os << "\n  // The events that the tables of blocks name.\n"
+       << "  std::vector<Event> " << eventArray << " = makeEvents("
+       << numBlockEvents << ");\n";
+  if (usesCopyStreams)
     os << "\n  // Copies between the host arena and the device.\n"
           "  Stream &upload = rank.uploads(), &download = rank.downloads();\n"
           "  std::vector<Event> copyEvents = makeEvents("
@@ -465,11 +506,15 @@ void RankPrinter::printMembers(raw_ostream &os) {
   if (!objects.empty())
     os << "\n  // Kernels of the library, in the order of their first use.\n";
   for (const LibraryObject &object : objects) {
+    if (object.element >= 0)
+      continue;
     std::vector<std::string> args = {"device"};
     llvm::append_range(args, object.kernel.arguments);
     std::string head = "  " + object.kernel.className + " " + object.name + "{";
     printList(os, head, args, "};", head.size() < 40 ? head.size() : 6);
   }
+  printArrays(os);
+  printMemberLists(os);
 }
 
 } // namespace partita::codegen

@@ -7,7 +7,9 @@
 //
 // Prints the class whose step(), eval() and predict() issue a rank's work.
 // RankPrinter.cpp prints its members, RankFunctions.cpp its functions with
-// their locals and comments, and RankCalls.cpp their statements.
+// their locals and comments, and RankCalls.cpp collects their statements.
+// RankBlocks.cpp prints what repeats as a function and a table, and
+// RankArrays.cpp the members of which each block has its own.
 //
 //===----------------------------------------------------------------------===//
 
@@ -18,7 +20,8 @@
 #include "codegen/Emit/GeneratedKernels.h"
 #include "codegen/Emit/LibraryKernels.h"
 #include "codegen/Emit/Moves.h"
-#include "codegen/Emit/Schedule.h"
+#include "codegen/Emit/RowTable.h"
+#include "codegen/Program/RankFunction.h"
 
 #include <map>
 #include <tuple>
@@ -71,6 +74,18 @@ inline bool isLocal(const Buffer &buffer) {
   return buffer.purpose() == spmd::Purpose::temporary || buffer.hasSlots();
 }
 
+/// Returns the number of copies in the ring of which the parameter `batch`
+/// selects one, or 0 if there is no such choice.
+inline int64_t ringDepth(const Buffer &buffer, bool hasBatch) {
+  int64_t depth = buffer.op().getDepth();
+  return buffer.hasSlots() && depth > 1 && hasBatch ? depth : 0;
+}
+
+/// True if the parameter `slot` selects one of a buffer's copies.
+inline bool isInSlot(const Buffer &buffer) {
+  return buffer.hasSlots() && buffer.op().getDepth() == 0;
+}
+
 /// The weights of the shards that the ranks along `axes` own, as a braced list;
 /// empty if they are equal.
 std::string shardWeights(mlir::ModuleOp module, mlir::ArrayAttr axes);
@@ -87,20 +102,52 @@ public:
   /// share. Must have been called for all groups before `prepare`. Errors are
   /// diagnostics.
   mlir::LogicalResult chooseGenerated();
-  /// Chooses library kernels and names. Errors are diagnostics.
+  /// Chooses library kernels, statements, blocks and names. Errors are
+  /// diagnostics.
   mlir::LogicalResult prepare();
 
   /// The class; the tables it needs are complete afterwards.
   void print(llvm::raw_ostream &os);
   /// Whether tensors change their layout.
   bool hasMoves() const { return !moves.empty(); }
+  /// Whether some statements are printed once for several blocks.
+  bool hasBlocks() const;
   /// The table of what differs between the classes; after `print`.
   void printNumbers(llvm::raw_ostream &os) const;
 
 private:
+  class BlockPrinter;
+
   struct LibraryObject {
     LibraryKernel kernel;
     std::string name;
+    /// Objects of one family differ only in constants such as a dropout's id.
+    std::string family;
+    /// If this is not negative, the object is that element of the array `name`.
+    int element = -1;
+  };
+  /// A vector of objects that are constructed from the rows of a table.
+  struct ObjectArray {
+    std::string type, name;
+    /// These append its elements to `all`.
+    std::vector<Statement> elements;
+  };
+  /// The members of one type among which the rows of tables choose by index.
+  struct MemberList {
+    std::string name;
+    std::vector<std::string> members;
+  };
+  /// An event's field is named after these, as an Operand's is.
+  struct EventName {
+    std::string name, subject, role = "event";
+    /// Its place in the array of the events that blocks use, if they do.
+    int element = -1;
+  };
+  /// The value that a place of the arena holds.
+  struct PlaceContent {
+    const Buffer *buffer = nullptr;
+    std::string subject;
+    bool isGradient = false;
   };
   /// Shares of flat buffers, one per communicator and size.
   struct SharesMember {
@@ -132,37 +179,74 @@ private:
   /// The shares that an action with `parts` works by.
   const std::string &sharesOf(const Phase &phase, const Action &action);
   /// Returns the `BucketMembers` of an update of small state.
-  std::string membersOf(const Launch &launch);
+  std::string membersOf(const Launch &launch, Statement &statement);
   void collectEvents();
   mlir::LogicalResult chooseKernels(const Phase &phase);
 
-  void printPhase(llvm::raw_ostream &os, const Phase &phase);
-  void printBody(llvm::raw_ostream &os, const Phase &phase,
-                 const Fragment &fragment);
+  /// Turns large families of library objects into arrays.
+  void collectArrays();
+  /// Adds the `BucketMembers` of `launch` to their array, and returns its code.
+  std::string membersInArray(const Launch &launch, Statement &statement);
+  void printArrays(llvm::raw_ostream &os);
+  void printMemberLists(llvm::raw_ostream &os) const;
+
+  // These collect the statements of `functions.back()`.
+  void collectPhase(const Phase &phase);
+  void collectBody(const Phase &phase, const Fragment &fragment);
+  void addLaunch(const Phase &phase, size_t action);
+  void addMove(const Phase &phase, size_t action);
+  void addCopy(const Phase &phase, spmd::CopyOp copy);
+  void addCommunicate(const Phase &phase, size_t action);
+  /// Adds a record or a wait.
+  void addEvent(spmd::Stream stream, llvm::StringRef verb, int64_t event);
+  /// Adds a transfer or an await.
+  void addMessage(const Phase &phase, mlir::Operation *op);
+  /// Says to the runtime which layer comes next.
+  void addLayer(mlir::Location loc, spmd::Section section);
+  /// Appends a statement, below the comments since the last one.
+  void append(BodyStatement statement, llvm::StringRef title);
+  void noteSection(spmd::Section section);
+  void noteNodes(spmd::LaunchOp launch);
+  void noteWhy(const Phase &phase, spmd::CommunicateOp op);
+  /// Begins a group of statements, with an empty line and this comment.
+  void note(const std::string &comment);
+  /// Returns the placeholder of a pointer to `buffer` or, where `user` works on
+  /// the device's copy of it, to that.
+  std::string pointer(BodyStatement &statement, const Buffer &buffer,
+                      mlir::Operation *user, bool isWritten = false);
+  /// Finds the only parameter of each bucket that has one.
+  void collectBucketSubjects();
+  /// Returns that parameter for a text such as "gather bucket 3: ...", or "".
+  llvm::StringRef subjectOfBucket(llvm::StringRef text) const;
+  /// gather() and ownedShards(), where owners keep what others do not have.
+  void collectGather();
+
+  /// Finds and names the blocks of a function.
+  void findBlocks(RankFunction &function);
+  void printFunction(llvm::raw_ostream &os, const RankFunction &function);
+  void printStatement(llvm::raw_ostream &os, const RankFunction &function,
+                      const BodyStatement &statement);
+  /// Returns the code of an operand, and prints the declaration that it needs.
+  std::string codeOf(llvm::raw_ostream &os, const RankFunction &function,
+                     const BodyStatement &statement, const Operand &operand);
+  /// Prints a block's type and function. Returns the code of its rows, and of
+  /// the arguments that follow a row.
+  std::pair<std::string, std::string> printBlock(llvm::raw_ostream &os,
+                                                 const RankFunction &function,
+                                                 const Block &block);
   /// Starts the locals of a phase anew.
   void forgetLocals();
-  void printLaunch(llvm::raw_ostream &os, const Phase &phase, size_t action);
-  void printMove(llvm::raw_ostream &os, const Phase &phase, size_t action);
-  void printCopy(llvm::raw_ostream &os, const Phase &phase, spmd::CopyOp copy);
-  void printSection(llvm::raw_ostream &os, spmd::Section section);
-  void printNodes(llvm::raw_ostream &os, spmd::LaunchOp launch);
-  void printWhy(llvm::raw_ostream &os, const Phase &phase,
-                spmd::CommunicateOp op);
-  void printCommunicate(llvm::raw_ostream &os, const Phase &phase,
-                        size_t action);
-  /// gather() and ownedShards(), where owners keep what others do not have.
-  void printGather(llvm::raw_ostream &os);
+  /// Returns the code for a rank's place among the classes of this group.
+  llvm::StringRef placeInGroup() const;
   /// The ranks of the grid in a communicator.
   int64_t workersOf(spmd::CommunicatorOp op) const;
   /// The tables of call sites.
   void printCalls(llvm::raw_ostream &os);
   std::string callTable(const Phase &phase) const;
-  std::string callSite(const Phase &phase, size_t action);
-  /// Says to the runtime which layer comes next.
-  void printLayer(llvm::raw_ostream &os, mlir::Location loc,
-                  spmd::Section section);
+  std::string callSite(Statement &statement, const Phase &phase, size_t action);
   void printMembers(llvm::raw_ostream &os);
   std::string communicatorOf(const CommunicatorKey &key) const;
+  std::string elementTypeOf(const Buffer &buffer) const;
   std::string declaration(const Buffer &buffer, llvm::StringRef name);
   std::string describe(const Buffer &buffer);
   /// The variable of a buffer that is read or written now, declared here if it
@@ -174,8 +258,6 @@ private:
   /// Declares the local `name` unless the current function already has it.
   std::string bringIntoScope(llvm::raw_ostream &os, const Buffer &buffer,
                              const std::string &name);
-  /// An empty line between groups of statements.
-  void separate(llvm::raw_ostream &os);
 
   const Schedule &schedule;
   const Group &group;
@@ -194,13 +276,36 @@ private:
   std::vector<Member> members;
   std::vector<CommunicatorMember> communicators;
   /// Per phase and event.
-  std::map<std::pair<const Phase *, int64_t>, std::string> eventNames;
+  std::map<std::pair<const Phase *, int64_t>, EventName> eventNames;
   std::vector<std::string> eventList;
   /// The events around copies are too many for names, and form an array.
   size_t numCopyEvents = 0;
+  bool usesCopyStreams = false;
   std::map<const Phase *, std::vector<Choice>> choices;
 
   std::map<const Buffer *, std::string> memberNames;
+
+  /// The members that statements outside of tables mention.
+  std::set<std::string> usedMembers;
+
+  std::vector<RankFunction> functions;
+  std::vector<ObjectArray> arrays;
+  /// The lists by their type.
+  std::map<std::string, MemberList> memberLists;
+  /// The array of the events that blocks use, and the parameter for a row.
+  std::string eventArray, rowName;
+  int numBlockEvents = 0;
+  /// The rows of the tables, which are printed behind the class.
+  std::string tableRows;
+
+  // While statements are collected.
+  llvm::StringMap<std::string> bucketSubjects;
+  std::map<int64_t, PlaceContent> contentAt;
+  /// This gathers the comments above the next statement.
+  BodyStatement upcoming;
+  llvm::SmallVector<llvm::StringRef> currentNodes;
+  bool isFirstLine = true;
+  bool explainsLayers = true;
 
   // While a phase is printed.
   std::map<const Buffer *, std::string> locals;
@@ -210,10 +315,9 @@ private:
   std::map<std::string, std::optional<spmd::Section>> declaredIn;
   /// What the current function has declared.
   std::set<std::string> inScope, printedPreparations;
+
+  // In both.
   std::optional<spmd::Section> currentSection;
-  llvm::SmallVector<llvm::StringRef> currentNodes;
-  bool isFirstLine = true;
-  bool explainsLayers = true;
   /// True if the current function has the parameter `batch`.
   bool hasBatch = false;
 };

@@ -165,7 +165,9 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     rankStream << '\n';
   }
   TablePrinter table(schedule, name, target.target(), shared.splits);
-  if (failed(table.print(tableStream)))
+  bool hasBlocks = llvm::any_of(
+      printers, [](const auto &each) { return each->hasBlocks(); });
+  if (failed(table.print(tableStream, /*usesTables=*/hasBlocks)))
     return failure();
 
   printHead(schedule, name, target, os);

@@ -8,6 +8,7 @@
 #include "codegen/Program/StatePrinter.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Program/RankPrinter.h"
+#include "codegen/Program/SetupCalls.h"
 #include "codegen/Program/SyncTables.h"
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
@@ -17,9 +18,15 @@ using namespace mlir;
 
 namespace partita::codegen {
 
+/// Returns the placeholder of a string in a row.
+static std::string stringOperand(Statement &row, StringRef role,
+                                 StringRef text) {
+  return row.literal("const char *", role, stringLiteral(text));
+}
+
 /// Assigns the strings of the attribute `name` to `member`, if `op` has it.
-static void printNames(raw_ostream &os, const Twine &member, Operation *op,
-                       StringRef name) {
+static void printNames(SetupCalls &calls, const std::string &member,
+                       Operation *op, StringRef name) {
   auto names = op->getAttrOfType<ArrayAttr>(name);
   if (!names)
     return;
@@ -27,7 +34,14 @@ static void printNames(raw_ostream &os, const Twine &member, Operation *op,
   for (Attribute each : names)
     if (auto text = dyn_cast<StringAttr>(each))
       literals.push_back(stringLiteral(text.getValue()));
-  printList(os, ("  " + member + " = {").str(), literals, "};", 6);
+  if (!calls.usesTables)
+    return printList(calls.os, "  " + member + " = {", literals, "};", 6);
+  for (const std::string &literal : literals) {
+    Statement row;
+    row.call(member + ".emplace_back",
+             {row.literal("const char *", "name", literal)});
+    calls.add("Name", std::move(row));
+  }
 }
 
 /// Returns the parameter of which `state` is the moving average, or "".
@@ -39,65 +53,103 @@ static StringRef averagedParameterOf(nn::VariableOp state) {
              : "";
 }
 
-static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
-  nn::VariableOp op = row.op;
-  std::string name =
-      stringLiteral(row.isInArena ? op.getSymName() : row.name());
+static void printStoredForms(SetupCalls &calls,
+                             const ProgramVariable &variable) {
+  nn::VariableOp op = variable.op;
+  StringRef symbol = variable.isInArena ? op.getSymName() : variable.name();
+  Statement row;
+  std::string name;
+  auto begin = [&] {
+    row = {};
+    name = stringOperand(row, "name", symbol);
+  };
+  auto call = [&](StringRef title, const std::string &first,
+                  const std::string &second = "") {
+    row.call(("set" + title).str(), {"p", name, first});
+    if (!second.empty())
+      row.args.push_back(second);
+    calls.add(title, row);
+    begin();
+  };
+  auto assign = [&](StringRef member, const std::string &value) {
+    row.head = "variableNamed(p, " + name + ")." + member.str() + " =" + value;
+    row.tail = ";";
+    calls.add(typeCase(member), row);
+    begin();
+  };
+  auto flag = [&](StringRef role, StringRef attribute) {
+    return ("/*" + role + "=*/").str() +
+           row.literal("bool", role, op->hasAttr(attribute) ? "true" : "false");
+  };
+  const std::string below = "\n      ";
+  begin();
   if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
-    printList(os, "  setSavedShape(", {"p", name, braces(shape.asArrayRef())},
-              ");", 6);
+    call("SavedShape",
+         row.literal(kNumberList, "dims", braces(shape.asArrayRef())));
   if (op->hasAttr(nn::kOnnxNamesAttr)) {
     SmallVector<StringRef> names = nn::namesOf(op);
-    printList(os, "  setOnnxName(",
-              {"p", name, stringLiteral(names.size() > 1 ? names[1] : ""),
-               op->hasAttr(nn::kOnnxTransposedAttr) ? "/*transposed=*/true"
-                                                    : "/*transposed=*/false"},
-              ");", 6);
+    std::string onnxName =
+        stringOperand(row, "onnxName", names.size() > 1 ? names[1] : "");
+    call("OnnxName", onnxName, flag("transposed", nn::kOnnxTransposedAttr));
   }
-  std::string variable = "variableNamed(p, " + name + ")";
-  printNames(os, variable + ".tiedNames", op, nn::kTiedNamesAttr);
-  if (auto encoding = op->getAttrOfType<StringAttr>(nn::kEncodingAttr))
-    os << "  " << variable << ".source =\n      "
-       << stringLiteral(nn::sourceOf(op)) << ";\n  " << variable
-       << ".encoding =\n      Variable::Encoding::"
-       << (encoding == nn::kNf4Codes ? "nf4Codes" : "nf4Scales") << ";\n";
+  printNames(calls, "variableNamed(p, " + stringLiteral(symbol) + ").tiedNames",
+             op, nn::kTiedNamesAttr);
+  if (auto encoding = op->getAttrOfType<StringAttr>(nn::kEncodingAttr)) {
+    assign("source", below + stringOperand(row, "source", nn::sourceOf(op)));
+    assign("encoding",
+           below + "Variable::Encoding::" +
+               (encoding == nn::kNf4Codes ? "nf4Codes" : "nf4Scales"));
+  }
   if (op->hasAttr(nn::kEncodesTransposeAttr))
-    os << "  " << variable << ".encodesTranspose = true;\n";
-  if (auto scales = op->getAttrOfType<FlatSymbolRefAttr>(nn::kScalesAttr))
-    printList(os, "  setScales(",
-              {"p", name, stringLiteral(scales.getValue()),
-               op->hasAttr(nn::kSignedCodesAttr) ? "/*isSigned=*/true"
-                                                 : "/*isSigned=*/false"},
-              ");", 6);
-  if (auto input = op->getAttrOfType<StringAttr>(nn::kBatchOfAttr))
-    os << "  " << variable << ".batchOf = " << stringLiteral(input) << ";\n";
-  if (StringRef parameter = averagedParameterOf(op); !parameter.empty())
-    os << "  " << variable << ".averageOf =\n      " << stringLiteral(parameter)
-       << ";\n";
-  if (op->hasAttr(nn::kFoldedAttr))
-    os << "  " << variable << ".isFolded = true;\n";
-  if (auto increment = op->getAttrOfType<IntegerAttr>(nn::kPerStepAttr))
-    os << "  " << variable << ".perStep = " << increment.getInt() << ";\n";
-}
-
-void printStateDict(raw_ostream &os, ModuleOp module,
-                    ArrayRef<ProgramVariable> variables) {
-  for (ProgramVariable variable : variables) {
-    RankedTensorType type = variable.op.getTensorType();
-    if (!variable.isInArena)
-      printList(os, "  addHostVariable(",
-                {"p", stringLiteral(variable.name()),
-                 "DType::" + dtypeName(type.getElementType()).str(),
-                 braces(type.getShape()),
-                 variable.fill ? doubleLiteral(*variable.fill) : "{}"},
-                ");", 6);
-    printStoredForms(os, variable);
+    assign("encodesTranspose", " true");
+  if (auto scales = op->getAttrOfType<FlatSymbolRefAttr>(nn::kScalesAttr)) {
+    std::string scalesName = stringOperand(row, "scales", scales.getValue());
+    call("Scales", scalesName, flag("isSigned", nn::kSignedCodesAttr));
   }
-  printNames(os, "p.lostBuffers", module, nn::kLostBuffersAttr);
-  printNames(os, "p.assumptions", module, nn::kAssumptionsAttr);
+  if (auto input = op->getAttrOfType<StringAttr>(nn::kBatchOfAttr))
+    assign("batchOf", " " + stringOperand(row, "input", input));
+  if (StringRef parameter = averagedParameterOf(op); !parameter.empty())
+    assign("averageOf", below + stringOperand(row, "parameter", parameter));
+  if (op->hasAttr(nn::kFoldedAttr))
+    assign("isFolded", " true");
+  if (auto increment = op->getAttrOfType<IntegerAttr>(nn::kPerStepAttr))
+    assign("perStep", " " + row.literal("std::int64_t", "increment",
+                                        std::to_string(increment.getInt())));
 }
 
-void printUpdateFacts(raw_ostream &os, ModuleOp module) {
+static void printHostVariable(SetupCalls &calls, ProgramVariable variable) {
+  RankedTensorType type = variable.op.getTensorType();
+  Statement row;
+  row.call("addHostVariable",
+           {"p", stringOperand(row, "name", variable.name()),
+            row.literal("DType", "type",
+                        "DType::" + dtypeName(type.getElementType()).str()),
+            row.literal(kNumberList, "dims", braces(type.getShape())),
+            row.literal("std::optional<double>", "fill",
+                        variable.fill ? doubleLiteral(*variable.fill) : "{}")});
+  calls.add("HostVariable", std::move(row));
+}
+
+void printStateDict(SetupCalls &calls, ModuleOp module,
+                    ArrayRef<ProgramVariable> variables) {
+  // Loops change the order of the statements, so all variables must exist
+  // first.
+  if (calls.usesTables)
+    for (const ProgramVariable &variable : variables)
+      if (!variable.isInArena)
+        printHostVariable(calls, variable);
+  for (const ProgramVariable &variable : variables) {
+    if (!variable.isInArena && !calls.usesTables)
+      printHostVariable(calls, variable);
+    printStoredForms(calls, variable);
+  }
+  printNames(calls, "p.lostBuffers", module, nn::kLostBuffersAttr);
+  printNames(calls, "p.assumptions", module, nn::kAssumptionsAttr);
+  calls.flush();
+}
+
+void printUpdateFacts(SetupCalls &calls, ModuleOp module) {
+  raw_ostream &os = calls.os;
   std::set<std::string> columns;
   bool needsExactCount = false;
   module.walk([&](spmd::LaunchOp launch) {
@@ -114,7 +166,8 @@ void printUpdateFacts(raw_ostream &os, ModuleOp module) {
     os << "  p.followsSkippedSteps = true;\n";
   if (!columns.empty())
     printList(os, "  p.scheduleColumns = {", llvm::to_vector(columns), "};", 6);
-  printNames(os, "p.directed", module, kDirectedAttr);
+  printNames(calls, "p.directed", module, kDirectedAttr);
+  calls.flush();
 }
 
 void printSettings(raw_ostream &os, const Schedule &schedule) {

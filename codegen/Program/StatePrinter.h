@@ -14,7 +14,7 @@ namespace partita::codegen {
 
 /// Prints the host variables, and the names and shapes under which weights
 /// files hold each variable.
-void printStateDict(llvm::raw_ostream &os, mlir::ModuleOp module,
+void printStateDict(SetupCalls &calls, mlir::ModuleOp module,
                     llvm::ArrayRef<ProgramVariable> variables);
 
 /// Prints Program::settings: those that the import and the train phase have
@@ -22,7 +22,7 @@ void printStateDict(llvm::raw_ostream &os, mlir::ModuleOp module,
 void printSettings(llvm::raw_ostream &os, const Schedule &schedule);
 
 /// Prints what the runtime has to know to drive the updates.
-void printUpdateFacts(llvm::raw_ostream &os, mlir::ModuleOp module);
+void printUpdateFacts(SetupCalls &calls, mlir::ModuleOp module);
 
 } // namespace partita::codegen
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/SyncTables.h"
+#include "codegen/Program/SetupCalls.h"
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
@@ -39,7 +40,44 @@ bool hasTensorRow(const Schedule &schedule, const Group &group,
           !buffer.op().getAxes());
 }
 
-static void printOuterStep(raw_ostream &os, ModuleOp module) {
+static void printFragments(SetupCalls &calls, ModuleOp module) {
+  size_t index = 0;
+  for (const dist::Fragment &fragment : dist::fragmentsOf(module)) {
+    if (!calls.usesTables) {
+      printList(calls.os, "  outer.fragments.push_back({",
+                llvm::map_to_vector(fragment,
+                                    [](const dist::FragmentPart &part) {
+                                      return "{" +
+                                             stringLiteral(part.parameter) +
+                                             ", " + llvm::itostr(part.begin) +
+                                             ", " + llvm::itostr(part.end) +
+                                             "}";
+                                    }),
+                "});", 6);
+      continue;
+    }
+    for (const dist::FragmentPart &part : fragment) {
+      Statement row;
+      row.head = "outer.fragments[" +
+                 row.literal("int", "fragment", std::to_string(index)) +
+                 "].push_back({";
+      row.args = {
+          row.literal("const char *", "parameter",
+                      stringLiteral(part.parameter)),
+          row.literal("std::int64_t", "begin", llvm::itostr(part.begin)),
+          row.literal("std::int64_t", "end", llvm::itostr(part.end))};
+      row.tail = "});";
+      calls.add("Fragment", std::move(row));
+    }
+    ++index;
+  }
+  if (calls.usesTables)
+    calls.os << "  outer.fragments.resize(" << index << ");\n";
+  calls.flush();
+}
+
+static void printOuterStep(SetupCalls &calls, ModuleOp module) {
+  raw_ostream &os = calls.os;
   auto gossip = dist::GossipAttr::of(module);
   dist::OuterStepAttr outer = gossip.getOuter();
   os << "  OuterStep &outer = p.gossip->outer.emplace();\n  outer.lr = "
@@ -51,15 +89,7 @@ static void printOuterStep(raw_ostream &os, ModuleOp module) {
   printList(os, "  outer.samples = {",
             llvm::map_to_vector(outer.getSamples().asArrayRef(), llvm::itostr),
             "};", 6);
-  for (const dist::Fragment &fragment : dist::fragmentsOf(module))
-    printList(os, "  outer.fragments.push_back({",
-              llvm::map_to_vector(fragment,
-                                  [](const dist::FragmentPart &part) {
-                                    return "{" + stringLiteral(part.parameter) +
-                                           ", " + llvm::itostr(part.begin) +
-                                           ", " + llvm::itostr(part.end) + "}";
-                                  }),
-              "});", 6);
+  printFragments(calls, module);
   os << "  // After which step of a period each fragment is sent and "
         "applied.\n";
   printList(os, "  outer.period = {",
@@ -73,7 +103,8 @@ static void printOuterStep(raw_ostream &os, ModuleOp module) {
             "};", 6);
 }
 
-static void printGossip(raw_ostream &os, const Schedule &schedule) {
+static void printGossip(SetupCalls &calls, const Schedule &schedule) {
+  raw_ostream &os = calls.os;
   auto gossip = dist::GossipAttr::of(schedule.module);
   if (!gossip)
     return;
@@ -90,7 +121,7 @@ static void printGossip(raw_ostream &os, const Schedule &schedule) {
   os << "\n  p.gossip = Gossip{" << braces(axes) << ", {}, "
      << gossip.getEvery() << "};\n";
   if (gossip.getOuter())
-    return printOuterStep(os, schedule.module);
+    return printOuterStep(calls, schedule.module);
   for (const dist::MixingRound &round : dist::mixingRounds(gossip))
     printList(os, "  p.gossip->rounds.push_back({",
               llvm::map_to_vector(
@@ -98,7 +129,8 @@ static void printGossip(raw_ostream &os, const Schedule &schedule) {
               "});", 6);
 }
 
-static void printServers(raw_ostream &os, const Schedule &schedule) {
+static void printServers(SetupCalls &calls, const Schedule &schedule) {
+  raw_ostream &os = calls.os;
   if (schedule.servers == 0)
     return;
   os << "\n  p.servers = " << schedule.servers << ";\n";
@@ -115,19 +147,24 @@ static void printServers(raw_ostream &os, const Schedule &schedule) {
     if (auto list = buffer.getAxesAttr())
       for (auto axis : list.getAsRange<StringAttr>())
         axes.push_back(schedule.grid.findAxis(axis.getValue()));
-    std::string offsets;
+    Statement row;
+    row.head = "p.served.push_back({";
+    row.args = {
+        row.literal("const char *", "name", stringLiteral(op.getSymName())),
+        row.literal("std::initializer_list<int>", "axes", braces(axes))};
+    SmallVector<std::string> offsets;
     for (const std::vector<int64_t> &each : it->second.offsets)
-      offsets += (offsets.empty() ? "" : ", ") + braces(each);
-    printList(
-        os, "  p.served.push_back({",
-        {stringLiteral(op.getSymName()), braces(axes), "{" + offsets + "}"},
-        "});", 6);
+      offsets.push_back(row.literal(kNumberList, "offsets", braces(each)));
+    row.args.push_back("{" + llvm::join(offsets, ", ") + "}");
+    row.tail = "});";
+    calls.add("Served", std::move(row));
   }
+  calls.flush();
 }
 
-void printSyncTables(raw_ostream &os, const Schedule &schedule) {
-  printGossip(os, schedule);
-  printServers(os, schedule);
+void printSyncTables(SetupCalls &calls, const Schedule &schedule) {
+  printGossip(calls, schedule);
+  printServers(calls, schedule);
 }
 
 void addSyncSettings(ModuleOp module,

@@ -15,6 +15,8 @@
 namespace partita::codegen {
 
 /// A variable that server ranks own.
+class SetupCalls;
+
 struct ServedVariable {
   spmd::BufferOp op;
   /// Per class, one offset for each group that a server serves.
@@ -27,7 +29,7 @@ bool hasTensorRow(const Schedule &schedule, const Group &group,
                   const Buffer &buffer);
 
 /// Prints the members of Program that only some sync methods need.
-void printSyncTables(llvm::raw_ostream &os, const Schedule &schedule);
+void printSyncTables(SetupCalls &calls, const Schedule &schedule);
 
 /// Adds the sync options that change what is trained, by flag.
 void addSyncSettings(mlir::ModuleOp module,

@@ -6,13 +6,14 @@
 //===----------------------------------------------------------------------===//
 //
 // Tables are calls of small functions of partita/tables.h: they compile fast
-// and read as rows.
+// and read as rows. A program with equal blocks calls them in loops.
 //
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/TablePrinter.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Program/RankPrinter.h"
+#include "codegen/Program/SetupCalls.h"
 #include "codegen/Program/StageTables.h"
 #include "codegen/Program/StatePrinter.h"
 #include "codegen/Program/StepPrinter.h"
@@ -42,23 +43,24 @@ static bool onlyPredicts(const Schedule &schedule, StringRef input) {
   return predicts && !trains;
 }
 
-static bool hasBuffer(const Schedule &schedule, StringRef name) {
+static llvm::StringSet<> variablesWithBuffers(const Schedule &schedule) {
+  llvm::StringSet<> found;
   for (const Group &group : schedule.groups)
     for (const Phase &phase : group.phases)
       for (const Buffer &buffer : phase.buffers)
-        if (buffer.purpose() == spmd::Purpose::variable &&
-            buffer.name() == name)
-          return true;
-  return false;
+        if (buffer.purpose() == spmd::Purpose::variable)
+          found.insert(buffer.name());
+  return found;
 }
 
 FailureOr<std::vector<ProgramVariable>>
 programVariables(const Schedule &schedule) {
   std::vector<ProgramVariable> result;
   ModuleOp module = schedule.module;
+  llvm::StringSet<> inArena = variablesWithBuffers(schedule);
   for (auto op : module.getOps<nn::VariableOp>()) {
     ProgramVariable variable{op, std::nullopt,
-                             hasBuffer(schedule, op.getSymName())};
+                             inArena.contains(op.getSymName())};
     if (!variable.isInArena && nn::roleInTables(op) != nn::Role::buffer)
       continue;
     Type type = op.getTensorType().getElementType();
@@ -243,10 +245,16 @@ std::string TablePrinter::lastSplits() {
   return "{" + llvm::join(shards, ", ") + "}";
 }
 
-void TablePrinter::printShard(raw_ostream &os, const Place &place,
-                              StringRef tensor) {
+/// Returns a list with a value for each class, or with one for all of them.
+static std::string perClass(ArrayRef<int64_t> values) {
+  return braces(llvm::all_equal(values) ? values.take_front() : values);
+}
+
+void TablePrinter::printShard(SetupCalls &calls, const Place &place,
+                              StringRef list, size_t index, StringRef member) {
   if (place.shards.empty())
     return;
+  raw_ostream &os = calls.os;
   std::vector<int64_t> axes, elements, offsets, multiples;
   ArrayAttr names = place.shards.front().getAxes();
   for (auto axis : names.getAsRange<StringAttr>())
@@ -259,9 +267,6 @@ void TablePrinter::printShard(raw_ostream &os, const Place &place,
                             : dist::shardMultipleOf(schedule.module) /
                                   shard.getBlock());
   }
-  auto perClass = [](ArrayRef<int64_t> values) {
-    return braces(llvm::all_equal(values) ? values.take_front() : values);
-  };
   auto [bucket, isNew] = shardedBuckets.try_emplace({axes, elements, multiples},
                                                     shardedBuckets.size());
   if (isNew) {
@@ -276,18 +281,43 @@ void TablePrinter::printShard(raw_ostream &os, const Place &place,
     else if (multiples[0] != dist::kUsualShardMultiple)
       os << "  p.shardedBuckets.back().multiple = " << multiples[0] << ";\n";
   }
-  printList(os, "  setBucket(",
-            {tensor.str(), std::to_string(bucket->second), perClass(offsets)},
-            ");", 6);
+  Statement row;
+  std::string element =
+      calls.usesTables
+          ? "[" + row.literal("int", "index", std::to_string(index)) + "]"
+          : ".back()";
+  row.call("setBucket",
+           {("p." + list + element + member).str(),
+            row.literal("int", "bucket", std::to_string(bucket->second)),
+            row.literal(kNumberList, "offsets", perClass(offsets))});
+  calls.add("Shard", std::move(row));
+}
+
+std::string TablePrinter::tensorOperands(Statement &row, const Place &place,
+                                         StringRef tensorName,
+                                         RankedTensorType type,
+                                         dist::LayoutAttr layout) {
+  std::string list =
+      "{" + splits.list(cutsOf(schedule.grid, layout, type.getShape())) + "}";
+  size_t index = llvm::find(layouts, list) - layouts.begin();
+  if (index == layouts.size())
+    layouts.push_back(list);
+  SmallVector<std::string> args = {
+      "p",
+      row.literal("const char *", "name", stringLiteral(tensorName)),
+      row.literal("DType", "type",
+                  "DType::" + dtypeName(type.getElementType()).str()),
+      row.literal(kNumberList, "dims", braces(type.getShape())),
+      row.literal(kNumberList, "offsets", perClass(place.offsets)),
+      "kLayouts[" + row.literal("int", "layout", std::to_string(index)) + "]"};
+  return llvm::join(args, ", ");
 }
 
 std::string TablePrinter::tensorArguments(const Place &place,
                                           StringRef tensorName,
                                           RankedTensorType type,
                                           dist::LayoutAttr layout) {
-  std::string offsets = llvm::all_equal(place.offsets)
-                            ? braces(place.offsets.front())
-                            : braces(place.offsets);
+  std::string offsets = perClass(place.offsets);
   std::string text = "p, " + stringLiteral(tensorName) +
                      ", DType::" + dtypeName(type.getElementType()).str() +
                      ", " + braces(type.getShape()) + ", " + offsets;
@@ -321,7 +351,86 @@ static StringRef evalMemberOf(StringRef result) {
       .Default("");
 }
 
-LogicalResult TablePrinter::print(raw_ostream &os) {
+void TablePrinter::printVariables(SetupCalls &calls,
+                                  ArrayRef<ProgramVariable> rows) {
+  raw_ostream &os = calls.os;
+  os << "\n  // Parameters start as weights.safetensors says, and so do "
+        "variables without\n  // a start value.\n";
+  size_t index = 0;
+  for (ProgramVariable row : rows) {
+    if (!row.isInArena)
+      continue;
+    const Place &place = variables[row.op.getSymName()];
+    StringRef name =
+        row.op->hasAttr(nn::kWrittenAttr) ? row.name() : row.op.getSymName();
+    dist::LayoutAttr layout = spmd::BufferOp(place.op).getLayoutAttr();
+    RankedTensorType type = row.op.getTensorType();
+    std::string role = "Role::" + stringifyRole(nn::roleInTables(row.op)).str();
+    std::string fill = row.fill ? doubleLiteral(*row.fill) : "{}";
+    if (calls.usesTables) {
+      Statement call;
+      std::string operands = tensorOperands(call, place, name, type, layout);
+      call.call("addVariable",
+                {"p", call.literal("Role", "role", role),
+                 call.literal("std::optional<double>", "fill", fill),
+                 "tensor(" + operands + ")"});
+      calls.add("Variable", std::move(call));
+    } else if (row.op.getRole() == nn::Role::parameter && !row.fill) {
+      printList(os, "  addParameter(",
+                {tensorArguments(place, name, type, layout)}, ");", 6);
+    } else {
+      printList(os, "  addVariable(",
+                {"p", role, fill, tensor(place, name, type, layout)}, ");", 14);
+    }
+    printShard(calls, place, "variables", index++, ".tensor");
+  }
+  calls.flush();
+}
+
+LogicalResult TablePrinter::printGradients(SetupCalls &calls) {
+  if (!gradients.empty())
+    calls.os << "\n  // Gradients, under the names of their parameters.\n";
+  SymbolTable symbols(schedule.module);
+  for (auto [index, place] : llvm::enumerate(gradients)) {
+    // A gradient is laid out as its parameter, whatever shape it is kept in.
+    spmd::BufferOp op = place.op;
+    auto owner = symbols.lookup<nn::VariableOp>(op.getName());
+    auto it = variables.find(op.getName());
+    if (!owner || it == variables.end())
+      return op.emitError() << "gradient of '" << op.getName()
+                            << "', which is no variable of the program";
+    RankedTensorType type = owner.getTensorType();
+    dist::LayoutAttr layout = it->second.op.getLayoutAttr();
+    Statement call;
+    call.call("addGradient",
+              {calls.usesTables
+                   ? tensorOperands(call, place, op.getName(), type, layout)
+                   : tensorArguments(place, op.getName(), type, layout)});
+    calls.add("Gradient", std::move(call));
+    printShard(calls, place, "gradients", index, "");
+  }
+  calls.flush();
+  return success();
+}
+
+LogicalResult TablePrinter::print(raw_ostream &os, bool usesTables) {
+  std::string describe;
+  llvm::raw_string_ostream describeStream(describe);
+  SetupCalls calls(describeStream, os, usesTables);
+  if (failed(printDescribe(calls)))
+    return failure();
+  if (!layouts.empty()) {
+    os << "/// The ways in which tensors are sharded: a split for each "
+          "dimension.\n";
+    printList(os, "const std::vector<Split> kLayouts[] = {", layouts, "};\n",
+              4);
+  }
+  os << describe;
+  return success();
+}
+
+LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
+  raw_ostream &os = calls.os;
   if (failed(collect()))
     return failure();
   FailureOr<std::vector<ProgramVariable>> rows = programVariables(schedule);
@@ -411,57 +520,19 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     if (onlyPredicts(schedule, op.getName()))
       os << "  p.inputs.back().onlyPredicts = true;\n";
   }
-  os << "\n  // Parameters start as weights.safetensors says, and so do "
-        "variables "
-        "without\n  // a start value.\n";
-  for (ProgramVariable &row : *rows) {
-    if (!row.isInArena)
-      continue;
-    const Place &place = variables[row.op.getSymName()];
-    StringRef name =
-        row.op->hasAttr(nn::kWrittenAttr) ? row.name() : row.op.getSymName();
-    spmd::BufferOp op = place.op;
-    RankedTensorType type = row.op.getTensorType();
-    if (row.op.getRole() == nn::Role::parameter && !row.fill) {
-      printList(os, "  addParameter(",
-                {tensorArguments(place, name, type, op.getLayoutAttr())}, ");",
-                6);
-    } else {
-      std::vector<std::string> args = {
-          "p", "Role::" + stringifyRole(nn::roleInTables(row.op)).str(),
-          row.fill ? doubleLiteral(*row.fill) : "{}",
-          tensor(place, name, type, op.getLayoutAttr())};
-      printList(os, "  addVariable(", args, ");", 14);
-    }
-    printShard(os, place, "p.variables.back().tensor");
-  }
-  printStateDict(os, module, *rows);
+  printVariables(calls, *rows);
+  printStateDict(calls, module, *rows);
   printSettings(os, schedule);
   for (auto [attribute, member] : {std::pair(kLossScaleAttr, "lossScale"),
                                    std::pair(kUnscaleAttr, "unscale")})
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
-  printUpdateFacts(os, module);
+  printUpdateFacts(calls, module);
   os << "  p.isResumable = true;\n";
-  printSyncTables(os, schedule);
-  if (!gradients.empty())
-    os << "\n  // Gradients, under the names of their parameters.\n";
-  ModuleOp top = schedule.module;
-  for (const Place &place : gradients) {
-    // A gradient is laid out as its parameter, whatever shape it is kept in.
-    spmd::BufferOp op = place.op;
-    auto owner = top.lookupSymbol<nn::VariableOp>(op.getName());
-    auto it = variables.find(op.getName());
-    if (!owner || it == variables.end())
-      return op.emitError() << "gradient of '" << op.getName()
-                            << "', which is no variable of the program";
-    printList(os, "  addGradient(",
-              {tensorArguments(place, op.getName(), owner.getTensorType(),
-                               it->second.op.getLayoutAttr())},
-              ");", 6);
-    printShard(os, place, "p.gradients.back()");
-  }
+  printSyncTables(calls, schedule);
+  if (failed(printGradients(calls)))
+    return failure();
   os << "\n  // Results of step(), eval() and predict().\n";
   for (const auto &[phase, place] : results) {
     spmd::BufferOp op = place.op;

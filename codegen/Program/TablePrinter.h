@@ -21,6 +21,9 @@
 
 namespace partita::codegen {
 
+class SetupCalls;
+struct Statement;
+
 /// A variable of the module that the program knows.
 struct ProgramVariable {
   nn::VariableOp op;
@@ -57,8 +60,9 @@ public:
                llvm::StringRef target, SplitTables &splits)
       : schedule(schedule), name(name), target(target), splits(splits) {}
 
-  /// Errors are diagnostics.
-  mlir::LogicalResult print(llvm::raw_ostream &os);
+  /// With `usesTables`, loops over tables replace the statements for each
+  /// tensor. Errors are diagnostics.
+  mlir::LogicalResult print(llvm::raw_ostream &os, bool usesTables);
 
 private:
   /// Where a buffer lies in every class of the program.
@@ -71,11 +75,20 @@ private:
     std::vector<spmd::ShardAttr> shards;
   };
   mlir::LogicalResult collect();
+  mlir::LogicalResult printDescribe(SetupCalls &calls);
+  void printVariables(SetupCalls &calls, llvm::ArrayRef<ProgramVariable> rows);
+  mlir::LogicalResult printGradients(SetupCalls &calls);
   /// Returns how the last forward pass shards the samples of each input.
   std::string lastSplits();
-  /// Says where `tensor`, which is code, lies in a sharded bucket, if it does.
-  void printShard(llvm::raw_ostream &os, const Place &place,
-                  llvm::StringRef tensor);
+  /// Says where a tensor lies in a sharded bucket, if it does. It is the
+  /// element `index` of the program's `list`, or that element's `member`.
+  void printShard(SetupCalls &calls, const Place &place, llvm::StringRef list,
+                  size_t index, llvm::StringRef member);
+  /// Returns the arguments of a tensor as operands of a table's row.
+  std::string tensorOperands(Statement &row, const Place &place,
+                             llvm::StringRef tensorName,
+                             mlir::RankedTensorType type,
+                             dist::LayoutAttr layout);
   std::string tensorArguments(const Place &place, llvm::StringRef tensorName,
                               mlir::RankedTensorType type,
                               dist::LayoutAttr layout);
@@ -90,6 +103,8 @@ private:
   std::vector<Place> inputs, gradients;
   std::vector<std::pair<std::string, Place>> results; ///< Phase and place.
   llvm::StringMap<Place> variables;
+  /// The lists of splits that rows name by their index.
+  std::vector<std::string> layouts;
   /// The numbers of Program::shardedBuckets, by axes, elements and multiple.
   std::map<std::tuple<std::vector<int64_t>, std::vector<int64_t>,
                       std::vector<int64_t>>,

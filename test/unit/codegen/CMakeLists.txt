@@ -1,4 +1,5 @@
 if(TARGET PartitaCodegenEmit)
   partita_add_unit_test(codegen-emit TextTest.cpp NumbersTest.cpp
+    RepeatsTest.cpp
     LINK PartitaCodegenEmit)
 endif()

@@ -1,0 +1,369 @@
+//===- Repeats.cpp - Runs that repeat in a function -----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "codegen/Emit/Repeats.h"
+#include "llvm/ADT/BitVector.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/Sequence.h"
+
+#include <map>
+#include <queue>
+
+using namespace llvm;
+
+namespace partita::codegen {
+
+namespace {
+
+/// A function must save so many anchors or, without anchors, so many items.
+constexpr size_t kLeastSavedAnchors = 8;
+constexpr int64_t kLeastSavedItems = 16;
+/// Away from its run, a body is called only for at least so many anchors.
+constexpr size_t kLeastCalledAnchors = 6;
+/// These bound the time of the search.
+constexpr size_t kLongestPeriod = 4096, kLongestGap = 2048, kMostDividers = 32;
+
+using Keys = std::vector<unsigned>;
+
+/// The items [begin, end).
+struct Span {
+  size_t begin = 0, end = 0;
+  size_t size() const { return end - begin; }
+};
+
+/// An instance before it is aligned with the others. An anchor lies between
+/// each two gaps.
+struct Occurrence {
+  std::vector<Span> gaps;
+  /// If no instance follows at once, the last gap may hold anything.
+  bool endsRun = false;
+};
+
+/// A sequence of which all added sequences are subsequences.
+class Supersequence {
+public:
+  /// Inserts as few keys as it can.
+  void add(const Keys &sequence) {
+    // common[i][j] is the length of the longest common subsequence of the
+    // suffixes that begin there.
+    size_t n = order.size(), m = sequence.size();
+    std::vector<std::vector<unsigned>> common(n + 1, Keys(m + 1));
+    for (size_t i = n; i-- > 0;)
+      for (size_t j = m; j-- > 0;)
+        common[i][j] = keys[order[i]] == sequence[j]
+                           ? common[i + 1][j + 1] + 1
+                           : std::max(common[i + 1][j], common[i][j + 1]);
+    std::vector<size_t> merged, &own = elementsOf[sequence];
+    for (size_t i = 0, j = 0; i < n || j < m;) {
+      if (i < n && j < m && keys[order[i]] == sequence[j]) {
+        own.push_back(order[i]);
+        merged.push_back(order[i++]);
+        ++j;
+      } else if (j == m || (i < n && common[i + 1][j] >= common[i][j + 1])) {
+        merged.push_back(order[i++]);
+      } else {
+        own.push_back(keys.size());
+        merged.push_back(keys.size());
+        keys.push_back(sequence[j++]);
+      }
+    }
+    order = std::move(merged);
+  }
+
+  /// Appends an entry for each element: the item that it matches, where
+  /// `sequence` begins at item `first`. Of a sequence that was not added, a
+  /// prefix matches. Returns the number of matches.
+  size_t match(const Keys &sequence, size_t first,
+               std::vector<std::optional<size_t>> &items) const {
+    auto added = elementsOf.find(sequence);
+    size_t next = 0;
+    for (size_t element : order) {
+      bool matches =
+          next < sequence.size() &&
+          (added == elementsOf.end() ? keys[element] == sequence[next]
+                                     : added->second[next] == element);
+      items.push_back(matches ? std::optional(first + next++) : std::nullopt);
+    }
+    return next;
+  }
+
+private:
+  /// Elements are numbered as they are made.
+  Keys keys;
+  std::vector<size_t> order;
+  std::map<Keys, std::vector<size_t>> elementsOf;
+};
+
+/// Anchors, counted among themselves, that repeat with a period.
+struct Run {
+  Span anchors;
+  size_t period;
+
+  size_t count() const { return anchors.size() / period; }
+  size_t saved() const { return count() == 0 ? 0 : (count() - 1) * period; }
+  bool operator<(const Run &other) const {
+    return std::tuple(saved(), other.period, other.anchors.begin) <
+           std::tuple(other.saved(), period, anchors.begin);
+  }
+};
+
+class RepeatFinder {
+public:
+  explicit RepeatFinder(ArrayRef<RepeatItem> items)
+      : items(items), isTaken(items.size()) {}
+
+  std::vector<Repeat> find() {
+    rollAnchors();
+    for (size_t begin = 0, end = 0; begin < items.size(); begin = ++end) {
+      while (end < items.size() && !isTaken[end] && !items[end].isAnchor)
+        ++end;
+      rollStretch({begin, end});
+    }
+    llvm::sort(repeats, [](const Repeat &a, const Repeat &b) {
+      return a.instances.front().begin < b.instances.front().begin;
+    });
+    return std::move(repeats);
+  }
+
+private:
+  Keys keysOf(Span span) const {
+    Keys keys;
+    for (size_t i : seq(span.begin, span.end))
+      keys.push_back(items[i].key);
+    return keys;
+  }
+
+  /// Appends the `count` instances that begin at anchors[first]. `all` is what
+  /// the anchors divide.
+  void addOccurrences(ArrayRef<size_t> anchors, Span all, size_t first,
+                      size_t period, size_t count,
+                      std::vector<Occurrence> &occurrences) const {
+    auto leadOf = [&](size_t a) {
+      if (a == anchors.size())
+        return all.end;
+      size_t begin = anchors[a], least = a ? anchors[a - 1] + 1 : all.begin;
+      while (begin > least && items[begin - 1].isLead)
+        --begin;
+      return begin;
+    };
+    for (size_t a = first; a < first + count * period; a += period) {
+      Occurrence &each = occurrences.emplace_back();
+      size_t begin = leadOf(a);
+      for (size_t anchor : anchors.slice(a, period)) {
+        each.gaps.push_back({begin, anchor});
+        begin = anchor + 1;
+      }
+      each.gaps.push_back({begin, leadOf(a + period)});
+    }
+    occurrences.back().endsRun = true;
+  }
+
+  /// Keeps gaps out of the body that are far longer than their like, since
+  /// they may grow with the depth of the model.
+  static void dropLongGaps(std::vector<Occurrence> &occurrences) {
+    size_t last = occurrences.front().gaps.size() - 1;
+    // An instance that is dropped is printed in full, so a gap must outweigh
+    // it.
+    std::vector<size_t> lengths, limits;
+    for (const Occurrence &each : occurrences)
+      lengths.push_back(each.gaps.back().begin - each.gaps.front().end);
+    size_t slack = 16 + 2 * *min_element(lengths);
+    for (size_t g = 0; g <= last; ++g) {
+      std::vector<size_t> sizes;
+      for (const Occurrence &each : occurrences)
+        sizes.push_back(each.gaps[g].size());
+      llvm::sort(sizes, std::greater<>());
+      size_t usual = sizes[std::min<size_t>(2, sizes.size() - 1)];
+      limits.push_back(std::min(slack + 2 * usual, kLongestGap));
+    }
+    for (Occurrence &each : occurrences) {
+      if (each.gaps.front().size() > limits.front())
+        each.gaps.front().begin = each.gaps.front().end;
+      each.endsRun |= each.gaps.back().size() > limits.back();
+    }
+    llvm::erase_if(occurrences, [&](const Occurrence &each) {
+      return any_of(seq<size_t>(1, last),
+                    [&](size_t g) { return each.gaps[g].size() > limits[g]; });
+    });
+  }
+
+  std::optional<Repeat> align(std::vector<Occurrence> occurrences) const {
+    dropLongGaps(occurrences);
+    if (occurrences.size() < 2)
+      return std::nullopt;
+    llvm::sort(occurrences, [](const Occurrence &a, const Occurrence &b) {
+      return a.gaps.front().begin < b.gaps.front().begin;
+    });
+    Repeat repeat;
+    for (const Occurrence &each : occurrences)
+      repeat.instances.emplace_back().begin = each.gaps.front().begin;
+    size_t last = occurrences.front().gaps.size() - 1;
+    for (size_t g = 0; g <= last; ++g) {
+      std::map<Keys, size_t> counts;
+      for (const Occurrence &each : occurrences)
+        if (g < last || !each.endsRun)
+          ++counts[keysOf(each.gaps[g])];
+      // The usual form comes first, so that the others are aligned with it.
+      std::vector<std::pair<Keys, size_t>> forms(counts.begin(), counts.end());
+      llvm::stable_sort(forms, [](const auto &a, const auto &b) {
+        return a.second > b.second;
+      });
+      Supersequence body;
+      for (const auto &form : forms)
+        body.add(form.first);
+      for (auto [each, instance] : zip_equal(occurrences, repeat.instances)) {
+        Span gap = each.gaps[g];
+        instance.end =
+            gap.begin + body.match(keysOf(gap), gap.begin, instance.items);
+        if (g < last)
+          instance.items.emplace_back(gap.end);
+      }
+    }
+    return repeat;
+  }
+
+  void take(Repeat repeat) {
+    for (const Repeat::Instance &instance : repeat.instances)
+      isTaken.set(instance.begin, instance.end);
+    repeats.push_back(std::move(repeat));
+  }
+
+  /// Returns the first anchor of a run's instances. They need not fill it.
+  size_t startOf(const Run &run, ArrayRef<size_t> anchors) const {
+    size_t second = run.anchors.begin + run.period;
+    for (size_t shift = 0; shift <= run.anchors.size() % run.period; ++shift)
+      if (items[anchors[second + shift]].module !=
+          items[anchors[second + shift - 1]].module)
+        return run.anchors.begin + shift;
+    return run.anchors.begin;
+  }
+
+  /// Takes the periodic runs of anchors, those first that save the most.
+  void rollAnchors() {
+    std::vector<size_t> anchors;
+    Keys keys;
+    for (auto [i, item] : enumerate(items))
+      if (item.isAnchor) {
+        anchors.push_back(i);
+        keys.push_back(item.key);
+      }
+    std::priority_queue<Run> runs;
+    auto offer = [&](Run run) {
+      if (run.saved() >= kLeastSavedAnchors)
+        runs.push(run);
+    };
+    size_t n = keys.size();
+    for (size_t p = 1; p <= std::min(n / 2, kLongestPeriod); ++p)
+      for (size_t begin = 0, end = 0; begin + p < n; begin = ++end) {
+        while (end + p < n && keys[end] == keys[end + p])
+          ++end;
+        if (end - begin >= p)
+          offer({{begin, end + p}, p});
+      }
+
+    BitVector isUsed(n);
+    while (!runs.empty()) {
+      Run run = runs.top();
+      runs.pop();
+      auto [begin, end] = run.anchors;
+      size_t period = run.period;
+      // What better runs have left over competes again.
+      if (int used = isUsed.find_first_in(begin, end); used >= 0) {
+        offer({{begin, size_t(used)}, period});
+        if (int unused = isUsed.find_first_unset_in(used, end); unused >= 0)
+          offer({{size_t(unused), end}, period});
+        continue;
+      }
+      std::vector<Occurrence> occurrences;
+      auto use = [&](size_t first, size_t count) {
+        addOccurrences(anchors, {0, items.size()}, first, period, count,
+                       occurrences);
+        isUsed.set(first, first + count * period);
+      };
+      size_t start = startOf(run, anchors);
+      use(start, run.count());
+      ArrayRef<unsigned> body = ArrayRef(keys).slice(start, period);
+      auto occursAt = [&](size_t a) {
+        return a + period <= n && ArrayRef(keys).slice(a, period) == body &&
+               isUsed.find_first_in(a, a + period) < 0;
+      };
+      for (size_t a = 0; a < n; ++a) {
+        size_t count = 0;
+        while (occursAt(a + count * period))
+          ++count;
+        if (count * period >= kLeastCalledAnchors)
+          use(a, count);
+      }
+      if (std::optional<Repeat> repeat = align(std::move(occurrences)))
+        take(std::move(*repeat));
+    }
+  }
+
+  /// Returns by how many statements a repeat shortens the text. A statement
+  /// that some instances lack needs a condition, and counts twice.
+  static int64_t savedBy(const Repeat &repeat) {
+    int64_t saved = 0;
+    for (size_t s = 0; s < repeat.bodySize(); ++s) {
+      size_t uses = count_if(repeat.instances, [&](const auto &instance) {
+        return instance.items[s].has_value();
+      });
+      saved += int64_t(uses) - (uses == repeat.instances.size() ? 1 : 2);
+    }
+    return saved;
+  }
+
+  /// Takes the best repeat of a stretch without anchors, then those of the
+  /// rest.
+  void rollStretch(Span stretch) {
+    if (int64_t(stretch.size()) <= kLeastSavedItems)
+      return;
+    std::map<unsigned, std::vector<size_t>> places;
+    for (size_t i : seq(stretch.begin, stretch.end))
+      places[items[i].key].push_back(i);
+    std::vector<ArrayRef<size_t>> dividers;
+    for (const auto &[key, list] : places)
+      if (list.size() >= 4)
+        dividers.emplace_back(list);
+    llvm::stable_sort(dividers, [](ArrayRef<size_t> a, ArrayRef<size_t> b) {
+      return a.size() > b.size();
+    });
+    std::optional<Repeat> best;
+    int64_t most = kLeastSavedItems - 1;
+    for (ArrayRef<size_t> each : ArrayRef(dividers).take_front(kMostDividers)) {
+      std::vector<Occurrence> occurrences;
+      addOccurrences(each, stretch, 0, 1, each.size(), occurrences);
+      std::optional<Repeat> repeat = align(std::move(occurrences));
+      if (repeat && savedBy(*repeat) > most) {
+        most = savedBy(*repeat);
+        best = std::move(repeat);
+      }
+    }
+    if (!best)
+      return;
+    std::vector<Span> rest;
+    for (const Repeat::Instance &instance : best->instances) {
+      rest.push_back({stretch.begin, instance.begin});
+      stretch.begin = instance.end;
+    }
+    rest.push_back(stretch);
+    take(std::move(*best));
+    for (Span each : rest)
+      rollStretch(each);
+  }
+
+  ArrayRef<RepeatItem> items;
+  BitVector isTaken;
+  std::vector<Repeat> repeats;
+};
+
+} // namespace
+
+std::vector<Repeat> findRepeats(ArrayRef<RepeatItem> items) {
+  return RepeatFinder(items).find();
+}
+
+} // namespace partita::codegen
