@@ -99,12 +99,30 @@ FusedOp wrap(Operation *op) {
   return fused;
 }
 
+/// The order of a block's operations. A block's own is renumbered after most
+/// joins, which takes quadratic time.
+class Positions {
+public:
+  explicit Positions(Block &block) {
+    for (auto [i, op] : llvm::enumerate(block))
+      numbers[&op] = i;
+  }
+
+  size_t &operator[](Operation *op) { return numbers[op]; }
+  bool isBefore(Operation *a, Operation *b) const {
+    return numbers.at(a) < numbers.at(b);
+  }
+
+private:
+  DenseMap<Operation *, size_t> numbers;
+};
+
 /// Whether `producer` may be computed at the place of `consumer`: every other
 /// user of its results stands after the consumer.
-bool canMoveTo(FusedOp producer, FusedOp consumer) {
+bool canMoveTo(FusedOp producer, FusedOp consumer, const Positions &positions) {
   for (Operation *user : producer->getUsers())
     if (user != consumer && (user->getBlock() != consumer->getBlock() ||
-                             user->isBeforeInBlock(consumer)))
+                             positions.isBefore(user, consumer)))
       return false;
   // What the producer reads must not be written in between.
   for (Value input : producer.getInputs())
@@ -121,11 +139,12 @@ bool canMoveTo(FusedOp producer, FusedOp consumer) {
 /// less memory: its results are smaller than what only it reads of the
 /// producer. Under mixed precision, the two gradients of a gated MLP then share
 /// one loop, and no f32 tensor lives between them.
-bool gainsByHoisting(FusedOp producer, FusedOp consumer) {
+bool gainsByHoisting(FusedOp producer, FusedOp consumer,
+                     const Positions &positions) {
   int64_t gain = 0;
   for (Value input : consumer.getInputs()) {
     Operation *source = input.getDefiningOp();
-    if (source && producer->isBeforeInBlock(source))
+    if (source && positions.isBefore(producer, source))
       return false;
     if (source != producer)
       continue;
@@ -193,9 +212,11 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
 }
 
 /// Whether joining is allowed and worth it.
-bool shouldJoin(FusedOp producer, FusedOp consumer) {
+bool shouldJoin(FusedOp producer, FusedOp consumer,
+                const Positions &positions) {
   if (producer->getBlock() != consumer->getBlock() ||
-      !(canMoveTo(producer, consumer) || gainsByHoisting(producer, consumer)))
+      !(canMoveTo(producer, consumer, positions) ||
+        gainsByHoisting(producer, consumer, positions)))
     return false;
   // The loops of gradients stay what they are without recomputation, and so
   // does their rounding.
@@ -234,6 +255,7 @@ private:
     for (Operation &op : llvm::make_early_inc_range(llvm::reverse(block)))
       if (isOpTriviallyDead(&op))
         op.erase();
+    Positions positions(block);
     // Consumers in order; each takes in producers, which stand before it, as
     // long as it can.
     for (FusedOp consumer : llvm::to_vector(block.getOps<FusedOp>())) {
@@ -242,13 +264,16 @@ private:
         changed = false;
         for (Value input : consumer.getInputs()) {
           auto producer = input.getDefiningOp<FusedOp>();
-          if (!producer || !shouldJoin(producer, consumer))
+          if (!producer || !shouldJoin(producer, consumer, positions))
             continue;
-          if (!canMoveTo(producer, consumer)) {
+          size_t position = positions[consumer];
+          if (!canMoveTo(producer, consumer, positions)) {
+            position = positions[producer];
             consumer->moveAfter(producer);
             setPass(consumer, passOf(input));
           }
           consumer = join(producer, consumer);
+          positions[consumer] = position;
           ++numFused;
           changed = true;
           break;

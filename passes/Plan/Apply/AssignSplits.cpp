@@ -214,22 +214,27 @@ private:
         }
   }
 
-  void checkParameter(const PlanParameter &parameter, Location loc) {
-    std::vector<std::string> parameters;
-    // Plans may name buffers, and parameters by their ONNX initializers.
-    bool exists = false;
+  /// Plans may name buffers, and parameters by their ONNX initializers.
+  void listVariables() {
     for (auto variable : module.getOps<VariableOp>()) {
       if (variable.getRole() == Role::parameter)
-        parameters.push_back(variable.getSymName().str());
-      if (llvm::is_contained(
+        parameterNames.push_back(variable.getSymName().str());
+      if (!llvm::is_contained(
               {Role::parameter, Role::frozen, Role::constant, Role::buffer},
               variable.getRole()))
-        exists |= llvm::is_contained(namesOf(variable), parameter.name) ||
-                  sourceOf(variable) == parameter.name;
+        continue;
+      for (StringRef name : namesOf(variable))
+        variableNames.insert(name);
+      variableNames.insert(sourceOf(variable));
     }
-    if (!exists)
+  }
+
+  void checkParameter(const PlanParameter &parameter, Location loc) {
+    if (variableNames.empty())
+      listVariables();
+    if (!variableNames.count(parameter.name))
       error(loc, "there is no parameter " + quoted(parameter.name) + "; " +
-                     nearNames("parameters", parameter.name, parameters));
+                     nearNames("parameters", parameter.name, parameterNames));
     for (const std::string &axis : parameter.axes)
       if (sizeOf(axis) == 0)
         error(loc, "parameter " + quoted(parameter.name) +
@@ -628,6 +633,8 @@ private:
   std::set<std::pair<std::string, std::string>> said;
   bool anyError = false;
   bool anyUnknownNode = false;
+  std::vector<std::string> parameterNames;
+  std::set<StringRef> variableNames;
 };
 
 struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {

@@ -27,6 +27,16 @@ static bool mayFit(const Allocated &plan) {
   return least * plan.fullness <= rank.memory;
 }
 
+/// Names a plan for the log, without the cost of a whole candidate.
+[[maybe_unused]] static std::string labelOf(const StepPlanner::Recipe &recipe,
+                                            const Allocated &plan) {
+  Candidate like;
+  like.name = recipe.name;
+  like.grid = recipe.footprint->grid;
+  like.setup = plan.setup;
+  return labelOf(like);
+}
+
 Refinement::Refinement(StepPlanner &planner, Finalists &finalists,
                        double worthwhile, double timeFactor, bool isThorough,
                        std::vector<Candidate> known)
@@ -263,7 +273,7 @@ void Refinement::findOneThatFits(ExtraSavings extra) {
       left -= tryNext(*entry);
       continue;
     }
-    LLVM_DEBUG(llvm::dbgs() << "dropped " << figuresOf(candidateOf(*entry))
+    LLVM_DEBUG(llvm::dbgs() << "dropped " << labelOf(entry->recipe, next)
                             << ": it cannot fit\n");
     entry->isDone = true;
     if (!leanest ||
@@ -326,7 +336,7 @@ void Refinement::improve(ExtraSavings extra, double limit, int64_t budget) {
       continue;
     }
     LLVM_DEBUG(llvm::dbgs()
-               << "dropped " << labelOf(candidateOf(*entry))
+               << "dropped " << labelOf(entry->recipe, next)
                << (isRepeated ? ": it would offload nothing"
                               : ": it scores at least " +
                                     stepText(scoreOf(*entry, least)) +
