@@ -52,8 +52,7 @@ def Partita_Dialect : DialectWith<"partita", [
       "The rewrites that have changed the form of the graph, separated by "
       "commas. `defaults` says that no option has turned one off.">,
   Discardable<"kept_layers", ListKind, "module",
-      "The layers that a rewrite must leave as they are, because a pin names "
-      "them. It is set only while that rewrite runs.">,
+      "The layers that rewrites leave as they are, because a pin names them.">,
   Discardable<"image_options", StringKind, "module",
       "The flags with which the program prepares images by default.">,
   Discardable<"semantics", StringKind, "module",

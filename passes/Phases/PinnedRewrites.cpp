@@ -105,7 +105,7 @@ static const plan::Layer *findSuccessor(const plan::Layer &layer,
       for (Operation *user : each.op->getUsers())
         if (const plan::Layer *reader =
                 before.find(plan::layerName(user->getLoc()));
-            reader > last && (!next || reader < next))
+            reader > std::max(last, next))
           next = reader;
   }
   return nullptr;
@@ -145,7 +145,6 @@ public:
         manager.addPass(create(/*isTrial=*/false));
       if (failed(runPipeline(manager, module)))
         return signalPassFailure();
-      module->removeAttr(kKeptLayersAttr);
     }
   }
 
@@ -172,10 +171,8 @@ private:
     std::vector<LostLayer> lost = lostIn(before, after);
     if (lost.empty())
       return true;
-    auto names = llvm::map_to_vector(
-        lost, [](LostLayer each) { return StringRef(each.layer->name); });
-    module->setAttr(kKeptLayersAttr, Builder(module).getStrArrayAttr(names));
-    nn::noteRewrite(module, simplify::kKeptLayers);
+    for (LostLayer each : lost)
+      simplify::keepLayer(module, each.layer->name);
     OwningOpRef<ModuleOp> kept = tryOnCopy(module, create);
     bool canKeep = kept && lostIn(before, PinnedGraph(*kept, plan)).empty();
     ForwardWork least(*free), work(canKeep ? *kept : module);

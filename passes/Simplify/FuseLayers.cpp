@@ -30,20 +30,15 @@ struct FoundLayer {
   StringRef obstacle;
 };
 
-/// Returns the names of the layers that some of `patterns` select.
-SmallVector<Attribute> layersSelectedBy(ArrayRef<std::string> patterns,
-                                        func::FuncOp function) {
+void keepLayersMatching(StringRef pattern, func::FuncOp function) {
   auto layers = llvm::map_to_vector(function.front(), [](Operation &op) {
     return LayerName::of(op.getLoc());
   });
-  SmallVector<Attribute> names;
-  for (StringRef pattern : patterns)
-    for (size_t index : selectClosest(layers.size(), [&](size_t i) {
-                          return matchLayer(pattern, layers[i]);
-                        }).indices)
-      names.push_back(
-          StringAttr::get(function.getContext(), layers[index].name));
-  return names;
+  nn::Selection selected = selectClosest(
+      layers.size(), [&](size_t i) { return matchLayer(pattern, layers[i]); });
+  for (size_t index : selected.indices)
+    simplify::keepLayer(function->getParentOfType<ModuleOp>(),
+                        layers[index].name);
 }
 
 llvm::StringMap<size_t> countUsesOfVariables(func::FuncOp function) {
@@ -77,15 +72,11 @@ struct FuseLayersPass : partita::impl::FuseLayersBase<FuseLayersPass> {
     auto forward = module.lookupSymbol<func::FuncOp>("forward");
     if (!forward)
       return;
-    if (!keep.empty())
-      module->setAttr(
-          kKeptLayersAttr,
-          ArrayAttr::get(&getContext(), layersSelectedBy(*keep, forward)));
+    for (StringRef pattern : keep)
+      keepLayersMatching(pattern, forward);
     eraseDeadOperations(forward);
     llvm::StringMap<size_t> usesBefore = countUsesOfVariables(forward);
     std::vector<FoundLayer> layers = fuse(forward);
-    if (!keep.empty())
-      module->removeAttr(kKeptLayersAttr);
     markFoldedBuffers(module, usesBefore, countUsesOfVariables(forward));
     if (llvm::any_of(layers,
                      [](auto &layer) { return layer.obstacle.empty(); }))

@@ -8,8 +8,8 @@
 #include "passes/Simplify/KeptLayers.h"
 #include "dialects/Partita/LayerName.h"
 #include "dialects/Partita/PartitaDialect.h"
-#include "mlir/IR/BuiltinOps.h"
 #include "mlir/Interfaces/SideEffectInterfaces.h"
+#include "llvm/ADT/SetVector.h"
 #include "llvm/ADT/StringSet.h"
 
 using namespace mlir;
@@ -34,6 +34,15 @@ static DenseSet<Operation *> liveOperationsOf(Block &block) {
                      [&](Operation *user) { return live.contains(user); }))
       live.insert(&op);
   return live;
+}
+
+void keepLayer(ModuleOp module, StringRef name) {
+  llvm::SetVector<Attribute> names;
+  if (auto list = module->getAttrOfType<ArrayAttr>(kKeptLayersAttr))
+    names.insert(list.begin(), list.end());
+  names.insert(StringAttr::get(module.getContext(), name));
+  module->setAttr(kKeptLayersAttr,
+                  ArrayAttr::get(module.getContext(), names.getArrayRef()));
 }
 
 bool isKept(Operation *op) {

@@ -14,12 +14,12 @@
 #ifndef PARTITA_PASSES_SIMPLIFY_KEPTLAYERS_H
 #define PARTITA_PASSES_SIMPLIFY_KEPTLAYERS_H
 
-#include "mlir/IR/Operation.h"
+#include "mlir/IR/BuiltinOps.h"
 
 namespace partita::simplify {
 
-/// Is listed among the rewrites of a module in which some layer was kept.
-constexpr llvm::StringLiteral kKeptLayers = "kept-layers";
+/// Adds a layer to those that `module` keeps.
+void keepLayer(mlir::ModuleOp module, llvm::StringRef name);
 
 /// True if `op` belongs to a kept layer.
 bool isKept(mlir::Operation *op);

@@ -12,6 +12,19 @@
 
 using namespace mlir;
 
+/// True if `op` only prepares or finishes the values of another operation of
+/// its layer.
+static bool servesOwnLayer(Operation *op) {
+  using namespace partita::nn;
+  auto isOfLayer = [&](Operation *other) {
+    return other && other->getLoc() == op->getLoc() &&
+           isForward(other) == isForward(op);
+  };
+  return isa<CastOp, ReshapeOp, TransposeOp, BroadcastOp>(op) &&
+         (isOfLayer(op->getOperand(0).getDefiningOp()) ||
+          llvm::any_of(op->getUsers(), isOfLayer));
+}
+
 void partita::nn::nameResults(
     Operation *op, OpAsmSetValueNameFn setName,
     ArrayRef<std::pair<ValueRange, StringRef>> groups) {
@@ -20,7 +33,8 @@ void partita::nn::nameResults(
       isa<ConstantOp>(op) ? "" : asValueName(LayerName::of(op->getLoc()).name);
   if (!layer.empty()) {
     layer += isRecomputed(op) ? ".recomputed" : isForward(op) ? "" : ".grad";
-    layer += isa<CastOp>(op) ? ".cast" : "";
+    if (servesOwnLayer(op))
+      layer += "." + op->getName().stripDialect().str();
   }
   for (auto [index, group] : llvm::enumerate(groups)) {
     auto [results, own] = group;

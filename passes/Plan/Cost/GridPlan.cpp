@@ -119,12 +119,14 @@ plan::Plan GridProblem::planOf(const search::Choice &choice, const Setup &setup,
   made.bucketBytes = bucketBytes;
   made.rewrites = graph.rewrites;
   std::set<llvm::StringRef> said;
-  for (const Anchor &anchor : graph.anchors)
-    if (said.insert(anchor.layer).second)
-      made.layers.push_back(
-          {anchor.layer,
-           options[anchor.decision][choice[anchor.decision]].items,
-           {}});
+  for (const Anchor &anchor : graph.anchors) {
+    if (!said.insert(anchor.layer).second)
+      continue;
+    const Operation &operation = graph.operations[anchor.operation];
+    made.layers.push_back(
+        {anchor.layer, options[anchor.decision][choice[anchor.decision]].items,
+         /*position=*/{}, graph.signatures[operation.signature].kernel});
+  }
   for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
     // The search has chosen its methods for an exact step without stages.
     if ((setup.changesAlgorithm() || setup.pipeline.hasStages()) &&

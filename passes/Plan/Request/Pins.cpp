@@ -7,7 +7,6 @@
 
 #include "passes/Plan/Request/Pins.h"
 #include "dialects/NN/IR/Encodings.h"
-#include "passes/Simplify/KeptLayers.h"
 #include "llvm/Support/Path.h"
 #include <numeric>
 
@@ -124,10 +123,8 @@ void Pins::addEntries(const Plan &plan, const Layers &layers) {
   for (const auto &[name, layer] : layers)
     byName[name] = byName[layer.node] = &layer;
   StringRef file = llvm::sys::path::filename(plan.file);
-  StringRef rewrites = plan.rewrites;
   // Otherwise the plan is for one form of the graph, and all entries count.
-  bool isPortable = rewrites.contains(nn::kDefaultRewrites) &&
-                    !rewrites.contains(simplify::kKeptLayers);
+  bool isPortable = StringRef(plan.rewrites).contains(nn::kDefaultRewrites);
   for (const PlanLayer &entry : plan.layers) {
     Pin &pin = pins.emplace_back(
         Pin{file.str() + ":" + std::to_string(entry.position.line), entry.name,

@@ -8,6 +8,7 @@
 #include "passes/Plan/Request/PlanWriter.h"
 #include "passes/Plan/Request/Choices.h"
 #include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Rewrites.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
@@ -21,8 +22,6 @@ namespace {
 /// What a planned module knows beyond its decisions.
 struct Annotations {
   StringAttr semantics;
-  /// By layer.
-  SmallVector<StringRef> ops;
 };
 
 struct Setting {
@@ -132,11 +131,11 @@ static std::string writePlan(const Plan &plan, const Annotations *notes) {
   if (!plan.rewrites.empty())
     json.attribute("rewrites", plan.rewrites);
   json.attributeObject("layers", [&] {
-    for (size_t i = 0; i < plan.layers.size(); ++i)
-      json.attributeObject(plan.layers[i].name, [&] {
-        if (notes)
-          json.attribute("op", notes->ops[i]);
-        json.attribute("split", printSplit(plan.layers[i].items));
+    for (const PlanLayer &layer : plan.layers)
+      json.attributeObject(layer.name, [&] {
+        if (!layer.op.empty())
+          json.attribute("op", layer.op);
+        json.attribute("split", printSplit(layer.items));
       });
   });
   json.attributeObject("parameters", [&] {
@@ -173,7 +172,9 @@ static Plan readPlanOf(ModuleOp module, Annotations &notes) {
         layer.follows()
             ? layer.ops.begin()
             : llvm::find_if_not(layer.ops, std::mem_fn(&LayerOp::follows));
-    notes.ops.push_back(main->op->getName().getStringRef());
+    // Without its operation the entry is a pin again, which keeps the layer.
+    if (!simplify::isKept(main->op))
+      plan.layers.back().op = main->op->getName().getStringRef();
   }
   for (auto variable : module.getOps<nn::VariableOp>())
     if (auto sync = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr)) {

@@ -83,9 +83,11 @@ static OwningOpRef<ModuleOp> importUnderPins(MLIRContext &context,
   ScopedDiagnosticHandler errorsOnly(&context, [](Diagnostic &each) {
     return failure(each.getSeverity() == DiagnosticSeverity::Error);
   });
-  module = nn::importOnnx(context, path, import, report = {});
-  if (module)
-    nn::noteRewrite(*module, simplify::kKeptLayers);
+  nn::ImportReport first = std::exchange(report, {});
+  module = nn::importOnnx(context, path, import, report);
+  for (const std::string &node : import.keptNodes)
+    if (module)
+      simplify::keepLayer(*module, first.rewrittenLayers[node]);
   return module;
 }
 
