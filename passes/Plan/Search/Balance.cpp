@@ -7,7 +7,6 @@
 
 #include "passes/Plan/Search/Balance.h"
 #include "passes/Plan/Search/CutSearch.h"
-#include "passes/Schedule/Order/Bound.h"
 #include "passes/Schedule/Order/StepProblem.h"
 
 using partita::dist::PipelineOrder;
@@ -140,8 +139,7 @@ PipelineGuess guessPipeline(const RankLoads &loads) {
   return guess;
 }
 
-PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts,
-                                  double limit) {
+PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts) {
   const PipelineShape &shape = loads.shape;
   PipelineEstimate made;
   made.cuts = cuts;
@@ -172,11 +170,6 @@ PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts,
   for (auto [rank, load] : llvm::enumerate(made.ranks)) {
     problem.hasCollectives.push_back(loads.hasCollectives(int64_t(rank)));
     problem.updateSeconds.push_back(load.update);
-  }
-  if (limit < HUGE_VAL) {
-    made.seconds = pipeline::lowerBoundOf(problem);
-    if (made.seconds >= limit)
-      return made;
   }
   std::optional<pipeline::Schedule> schedule = pipeline::schedule(problem);
   made.seconds = schedule ? schedule->seconds : HUGE_VAL;
@@ -213,9 +206,8 @@ PipelineEstimate refineBySchedule(const RankLoads &given,
                 if (!mayGain(tried, stage))
                   return false;
               budget -= loads.numStages() * std::max<int64_t>(microBatches, 16);
-              double limit = kClearGain * estimate.seconds;
-              PipelineEstimate next = estimatePipeline(loads, tried, limit);
-              if (!next.fits() || next.seconds >= limit)
+              PipelineEstimate next = estimatePipeline(loads, tried);
+              if (!next.fits() || next.seconds >= kClearGain * estimate.seconds)
                 return false;
               estimate = std::move(next);
               return true;

@@ -9,7 +9,6 @@
 #define PARTITA_PASSES_PLAN_SEARCH_BALANCE_H
 
 #include "passes/Plan/Cost/RankLoads.h"
-#include <cmath>
 
 namespace partita::planner {
 
@@ -37,10 +36,7 @@ struct PipelineEstimate {
 };
 
 /// Schedules the calls of some cuts, and takes their memory from that schedule.
-/// Cuts that cannot take less than `limit` seconds may get only a lower bound
-/// that says so.
-PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts,
-                                  double limit = HUGE_VAL);
+PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts);
 
 /// Shifts the cuts of an estimate that fits while its schedule gets shorter.
 /// The formula by which they were found overlooks that a stage may run out of

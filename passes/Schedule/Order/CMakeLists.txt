@@ -1,5 +1,4 @@
 partita_add_library(PartitaPipelineOrders
-  Bound.cpp
   CallOrders.cpp
   Clock.cpp
   Folding.cpp

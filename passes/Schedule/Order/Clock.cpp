@@ -88,27 +88,6 @@ void Clock::run(llvm::ArrayRef<Message> messages, std::vector<double> &issued) {
   }
 }
 
-Problem withExactTimes(Problem problem) {
-  llvm::SmallVector<double *> times;
-  for (StageSeconds &stage : problem.stages)
-    times.append({&stage.forward, &stage.backward, &stage.weights});
-  for (Channel &channel : problem.channels)
-    times.append({&channel.seconds, &channel.latency});
-  double longest = 0;
-  for (double *seconds : times) {
-    if (!std::isfinite(*seconds) || *seconds < 0)
-      *seconds = 0;
-    longest = std::max(longest, *seconds);
-  }
-  constexpr int kBits = 24;
-  int exponent = 0;
-  std::frexp(longest, &exponent);
-  for (double *seconds : times)
-    *seconds = std::ldexp(std::round(std::ldexp(*seconds, kBits - exponent)),
-                          exponent - kBits);
-  return problem;
-}
-
 Schedule project(const Problem &problem, llvm::ArrayRef<Entry> order) {
   Clock clock(problem);
   auto ranks = size_t(problem.numRanks());

@@ -71,10 +71,6 @@ private:
   std::vector<double> sendsUntil, receivesUntil;
 };
 
-/// Rounds all times to multiples of one power of two. Their sums are then
-/// exact, so that ties are broken alike for every micro-batch.
-Problem withExactTimes(Problem problem);
-
 /// Gives each rank its part of an order, with the times at which it runs.
 Schedule project(const Problem &problem, llvm::ArrayRef<Entry> order);
 

@@ -9,6 +9,7 @@
 #include "passes/Schedule/Order/CallOrders.h"
 #include "passes/Schedule/Order/ListScheduler.h"
 #include "llvm/ADT/STLExtras.h"
+#include <cmath>
 
 namespace partita::pipeline {
 namespace {
@@ -17,6 +18,29 @@ namespace {
 /// into loops and gives a shorter program, so a later one replaces it only if
 /// its step takes less than this share of the time.
 constexpr double kClearGain = 0.98;
+
+/// Rounds all times to multiples of one power of two. Their sums are then
+/// exact, so that ties are broken alike for every micro-batch.
+Problem withExactTimes(Problem problem) {
+  llvm::SmallVector<double *> times;
+  for (StageSeconds &stage : problem.stages)
+    times.append({&stage.forward, &stage.backward, &stage.weights});
+  for (Channel &channel : problem.channels)
+    times.append({&channel.seconds, &channel.latency});
+  double longest = 0;
+  for (double *seconds : times) {
+    if (!std::isfinite(*seconds) || *seconds < 0)
+      *seconds = 0;
+    longest = std::max(longest, *seconds);
+  }
+  constexpr int kBits = 24;
+  int exponent = 0;
+  std::frexp(longest, &exponent);
+  for (double *seconds : times)
+    *seconds = std::ldexp(std::round(std::ldexp(*seconds, kBits - exponent)),
+                          exponent - kBits);
+  return problem;
+}
 
 double totalOf(const StageSeconds &stage) {
   return stage.forward + stage.backward + stage.weights;

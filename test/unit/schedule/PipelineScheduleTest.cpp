@@ -5,7 +5,6 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Schedule/Order/Bound.h"
 #include "passes/Schedule/Order/CallOrders.h"
 #include "passes/Schedule/Order/Folding.h"
 #include "llvm/ADT/STLExtras.h"
@@ -96,9 +95,6 @@ TEST(PipelineSchedule, GivesTheKnownStepsAndMemory) {
     for (Channel &channel : problem.channels)
       channel.latency = 1;
     EXPECT_EQ(stepOf(problem), each.stepWithLatency);
-    // These messages occupy no port, so the bound is exact where there is one.
-    EXPECT_EQ(lowerBoundOf(problem),
-              each.placement == kLinear ? each.stepWithLatency : 0);
   }
 }
 
@@ -368,7 +364,6 @@ TEST(PipelineSchedule, NeverDeadlocksAndKeepsItsLimits) {
     Problem problem = randomProblem(random);
     std::optional<Schedule> found = schedule(problem);
     ASSERT_TRUE(found);
-    EXPECT_LE(lowerBoundOf(problem), found->seconds);
     BlockingRun(problem, *found).expectToEnd();
     for (const std::vector<Action> &actions : found->actions)
       expectExactLoops(actions, problem.microBatches);

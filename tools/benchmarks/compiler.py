@@ -1,0 +1,176 @@
+# ===- compiler - what the compiler itself costs ---------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""Measures the compiler's own CPU time and peak memory on a large model.
+
+Each case is a `partita simulate` of Llama 70B on 1,024 H100, with 256 rows of
+8,192 tokens. It imports, plans, partitions, schedules and verifies the step:
+
+  search  leaves the plan open
+  found   is given the plan file of that search, which is written beforehand
+  hand    is given four ranks for each row, and ZeRO 3 in groups of 32
+
+With --against, both compilers take turns, and the table says whether their
+reports are the same. The weights are holes in a sparse file.
+"""
+
+import argparse
+import os
+import re
+import statistics
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[2]
+CASES = ("search", "found", "hand")
+LARGE = (
+    "--blocks=80 --width=8192 --heads=64 --kv-heads=8 --mlp=28672 "
+    "--vocabulary=128256 --sequence=8192"
+)
+SMALL = (
+    "--blocks=1 --width=256 --heads=4 --kv-heads=4 --mlp=512 "
+    "--vocabulary=512 --sequence=256"
+)
+TRAINING = (
+    "--loss causal_lm --init zeros --optimizer adamw --clip-norm 1 "
+    "--precision bf16 --attention fast --target cuda"
+)
+LAYERS = (
+    "embed_tokens q_proj k_proj v_proj o_proj gate_proj up_proj down_proj "
+    "lm_head"
+)
+RANKS_OF_ROW = 4
+
+
+class Cost(NamedTuple):
+    seconds: float
+    peak_bytes: int
+    report: bytes
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--against",
+        type=Path,
+        metavar="PATH",
+        help="another partita executable to compare with",
+    )
+    parser.add_argument(
+        "--cases", nargs="+", choices=CASES, default=CASES, help="default all"
+    )
+    parser.add_argument(
+        "--rounds",
+        type=int,
+        choices=range(1, 100),
+        metavar="N",
+        default=1,
+        help="runs of each case, of which the median counts; default 1",
+    )
+    parser.add_argument(
+        "--quick", action="store_true", help="one small block on 8 ranks"
+    )
+
+
+def measure(*command: str | Path) -> Cost:
+    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
+        try:
+            process = subprocess.Popen(command, stdout=out, stderr=errors)
+        except OSError as error:
+            sys.exit(f"bench: error: cannot run {command[0]}: {error.strerror}")
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        out.seek(0)
+        errors.seek(0)
+        if process.returncode:
+            sys.exit(
+                f"bench: error: {' '.join(map(str, command))} failed:\n"
+                + errors.read().decode(errors="replace")
+            )
+        seconds = usage.ru_utime + usage.ru_stime
+        return Cost(seconds, 1024 * usage.ru_maxrss, out.read())
+
+
+def write_job(folder: Path, sizes: str, ranks: int) -> list[str]:
+    """Writes the model and the machine, and returns the flags of all cases."""
+    model, machine = folder / "llama.onnx", folder / "machine.yaml"
+    writer = ROOT / "test" / "Inputs" / "python" / "llama_shapes.py"
+    measure(sys.executable, writer, model, *sizes.split())
+    machine.write_text(
+        f"groups: [{{nodes: {ranks // 8}, devices: 8, kind: h100}}]\n"
+        "links:\n"
+        "  inside: nvlink-4\n"
+        "  between: {kind: infiniband-400, sharing: device}\n"
+    )
+    batch = f"--batch={ranks // RANKS_OF_ROW}"
+    return [str(model), f"--machine={machine}", batch, *TRAINING.split()]
+
+
+def hand_layout(ranks: int) -> list[str]:
+    group = min(ranks, 32)
+    rows = group // RANKS_OF_ROW
+    return [
+        f"--grid=replica={ranks // group},dp={rows},cp={RANKS_OF_ROW}",
+        *(
+            f"--split=*{layer}.weight=batch:replica+dp,domain:cp"
+            for layer in LAYERS.split()
+        ),
+        *f"--zero 3 --zero-group {group} --recompute layers".split(),
+    ]
+
+
+def processor() -> str:
+    cpus = Path("/proc/cpuinfo").read_text()
+    name = re.search(r"model name\s*: (.*)", cpus)
+    return name[1] if name else "an unnamed processor"
+
+
+def print_row(case: str, cells: list[str]) -> None:
+    print(f"{case:6}" + "".join(f"{each:>14}" for each in cells), flush=True)
+
+
+def run(arguments: argparse.Namespace) -> None:
+    folder = arguments.folder / "compiler"
+    folder.mkdir(parents=True, exist_ok=True)
+    sizes, ranks = (SMALL, 8) if arguments.quick else (LARGE, 1024)
+    job = write_job(folder, sizes, ranks)
+    compilers = [arguments.build / "bin" / "partita"]
+    head = ["CPU seconds", "peak MB"]
+    if arguments.against:
+        compilers.append(arguments.against)
+        head += ["other seconds", "other MB", "time ratio", "reports"]
+    plan = folder / "plan.json"
+    if "found" in arguments.cases:
+        # The other compiler may be older, and this one reads older plan files.
+        measure(compilers[-1], "compile", *job, "--emit=plan-file", "-o", plan)
+    flags = {
+        "search": [],
+        "found": [f"--plan={plan}"],
+        "hand": hand_layout(ranks),
+    }
+
+    print(f"user and system time on {processor()}, measured")
+    print_row("case", head)
+    for case in arguments.cases:
+        rounds = [
+            [
+                measure(each, "simulate", *job, *flags[case])
+                for each in compilers
+            ]
+            for _ in range(arguments.rounds)
+        ]
+        cells, times = [], []
+        for costs in zip(*rounds, strict=True):
+            times.append(statistics.median(each.seconds for each in costs))
+            peak = max(each.peak_bytes for each in costs)
+            cells += [f"{times[-1]:.2f}", f"{peak / 1e6:.0f}"]
+        if arguments.against:
+            own, other = rounds[0]
+            cells.append(f"{times[0] / times[1]:.2f}")
+            cells.append("same" if own.report == other.report else "differ")
+        print_row(case, cells)
