@@ -75,6 +75,12 @@ static DeviceGroup groupOf(dist::DeviceGroupAttr given) {
       given.getHalfFlops().convertToDouble() / group.kind.flops};
   group.kind.bandwidth = given.getBandwidth().convertToDouble();
   group.kind.source = given.getSource().str();
+  // As in a machine file, the name tells whether the device is a GPU.
+  if (const DeviceKind *preset = findDeviceKind(group.kind.name);
+      preset && preset->name == group.kind.name)
+    group.kind.type = preset->type;
+  else if (computeCapabilityOf(group.kind) > 0)
+    group.kind.type = DeviceType::cuda;
   group.price = given.getPrice().convertToDouble();
   group.nodePrice = given.getNodePrice().convertToDouble();
   group.cores = given.getCores();

@@ -134,8 +134,10 @@ llvm::Expected<std::optional<Machine>> machineOf(ModuleOp module) {
         std::make_shared<const Calibration>(std::move(*read)));
     for (auto [group, given] :
          llvm::zip(machine->groups, attribute.getGroups()))
-      if (given.getCalibration() == name)
+      if (given.getCalibration() == name) {
         group.kind.curves = std::make_shared<DeviceCurves>(measured);
+        group.kind.type = measured.fingerprint.device;
+      }
     for (auto [link, given] :
          {std::pair(&machine->inside, attribute.getInside()),
           std::pair(&machine->between, attribute.getBetween())}) {
