@@ -86,6 +86,17 @@ def transcripts():
     check_transcripts(GUIDE / "from-onnx.md", lambda text: shell(python + text))
 
 
+def one_layer():
+    """Writes the files of the page, whose first lines name them, and runs it."""
+    os.environ.update(PYTHONPATH=str(ROOT / "tools" / "python"))
+    page = GUIDE / "one-layer.md"
+    for kind, text in blocks(page):
+        if kind != "console":
+            Path(text.split()[1]).write_text(text)
+    python = f"python3() {{ '{sys.executable}' \"$@\"; }}\n"
+    check_transcripts(page, lambda text: shell(python + text))
+
+
 def without_measurements(text):
     """Masks the numbers that differ from host to host."""
     return re.sub(
@@ -188,5 +199,6 @@ def messages():
 
 
 if __name__ == "__main__":
-    checks = (example, transcripts, tutorial, worked_example, links, messages)
+    pages = (example, transcripts, one_layer, tutorial, worked_example)
+    checks = (*pages, links, messages)
     {f.__name__: f for f in checks}[sys.argv[1]]()
