@@ -166,6 +166,8 @@ Pins::Pins(const Plan &plan, const Layers &layers) {
       // A rule that repeats what the plan says leaves its shard sizes alone.
       const Pin *earlier = of(*layer);
       if (!earlier || !earlier->entry || !pin.rule ||
+          llvm::any_of(pin.items, isPlainRole) ||
+          printSplit(pin.items) == printSplit(earlier->items) ||
           !abbreviates(pin.items, earlier->items))
         deciding[layer] = index;
     }

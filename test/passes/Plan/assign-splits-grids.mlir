@@ -4,9 +4,9 @@
 // RANKS: nn.conv {{.*}} dist.split = #dist.split<n = [data]>
 // RANKS: nn.conv {{.*}} dist.split = #dist.split<n = [data]>
 // RANKS: nn.avg_pool {{.*}} dist.split = #dist.split<n = [data]>
-// RANKS: nn.reshape %{{[0-9]+}} : tensor
+// RANKS: nn.reshape %{{[a-z0-9_]+}} : tensor
 // RANKS: nn.matmul {{.*}} {dist.split = #dist.split<m = [data]>, transpose_b}
-// RANKS: nn.relu %{{[0-9]+}} : tensor
+// RANKS: nn.relu %{{[a-z0-9_]+}} : tensor
 // RUN: partita-opt %s "-partita-assign-splits=grid=batch ranks=4" 2>&1 | FileCheck %s --check-prefix=RANKS
 // RUN: partita-opt %s "-partita-assign-splits=grid=4" 2>&1 | FileCheck %s --check-prefix=RANKS
 // RUN: partita-opt %s "-partita-assign-splits=grid=4:batch" 2>&1 | FileCheck %s --check-prefix=RANKS

@@ -4,7 +4,7 @@
 // PLAN: dist.grid = #dist.grid<pr = 2, pc = 2>
 // PLAN: nn.matmul {{.*}} {dist.split = #dist.split<m = [pc], n = [pr] at [0:7, 7:8]>, transpose_b}
 // PLAN: nn.add {{.*}} {dist.split = #dist.split<d0 = [pr]>}
-// PLAN: nn.relu %{{[0-9]+}} : tensor
+// PLAN: nn.relu %{{[a-z0-9_]+}} : tensor
 // PLAN: nn.matmul {{.*}} {dist.split = #dist.split<>}
 
 // RUN: partita-opt %t/model.mlir "-partita-assign-splits=plan=%t/plan.json grid=pr=4,pc=1 splits=fc2=model:pr;fc1=k:pr" | FileCheck %s --check-prefix=OPTIONS
