@@ -187,6 +187,10 @@ FailureOr<Plan> PlanRequest::toPlan(MLIRContext *context) const {
     return fail("there is no grid to split over; give --grid such as "
                 "pr=2,pc=2, or --ranks");
   plan->grid = {{{"data", plan->gridRanks}}, GridStyle::batch};
+  // As without any rule, ZeRO groups are the last axis.
+  if (int64_t group = zeroGroup;
+      group > 1 && group < plan->gridRanks && plan->gridRanks % group == 0)
+    plan->grid.axes = {{"node", plan->gridRanks / group}, {"data", group}};
   if (llvm::Error error = checkGrid(plan->grid, plan->gridRanks))
     return fail(toString(std::move(error)));
   return plan;

@@ -10,6 +10,7 @@ partita_add_passes(PlanSearch
   GossipSearch.cpp
   Log.cpp
   Lowered.cpp
+  PinnedSearch.cpp
   PipelineCandidate.cpp
   PipelinePlanner.cpp
   PipelineSearch.cpp

@@ -108,6 +108,8 @@ struct PipeRankLoad {
 
 /// The name of a plan whose splits are all the user's.
 constexpr llvm::StringLiteral kAsGiven = "as given";
+/// The name of the search's plan after the user's pins have been applied to it.
+constexpr llvm::StringLiteral kPinnedAfterSearch = "searched, then pinned";
 
 /// A plan with its simulated step.
 struct Candidate {

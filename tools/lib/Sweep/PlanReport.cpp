@@ -301,8 +301,12 @@ Bars planBars(const FoundPlan &found) {
   return bars;
 }
 
-constexpr char kAsGiven[] = "none, the plan is as the options give it; "
-                            "--search on searches within them";
+const char *describeGivenPlan(const FoundPlan &found) {
+  if (found.result.chosen.name == planner::kPinnedAfterSearch)
+    return "the plan is the best one without the pins, with the pins applied";
+  return "none, the plan is as the options give it; --search on searches "
+         "within them";
+}
 
 void printSummary(const Printer &out, const ChosenPlan &chosen,
                   llvm::ArrayRef<std::string> accumulation) {
@@ -495,7 +499,7 @@ void printSearch(const Printer &out, const ChosenPlan &chosen) {
                          found.graph->numDecisions, found.graph->numOperations,
                          found.searchSeconds));
   else
-    out.line(llvm::Twine("search: ") + kAsGiven);
+    out.line(llvm::Twine("search: ") + describeGivenPlan(found));
   if (found.simulated && wasSearched(found))
     out.line(formatv("schedules: {0} plans simulated, {1:F3} s",
                      found.simulated, found.simulatedSeconds));
@@ -630,7 +634,7 @@ Report planReport(const std::string &model, const FoundPlan &found,
                           found.result.grids, found.graph->numDecisions,
                           found.simulated)
                       .str()
-                : kAsGiven);
+                : describeGivenPlan(found));
   if (std::string idle = describeIdleRanks(found); !idle.empty())
     facts.add("note", idle, Origin::simulated);
   if (std::vector<std::string> gossip = describeGossip(chosen); !gossip.empty())
