@@ -10,10 +10,10 @@ from dice import Dice
 from trial import Trial, Verdict
 
 
-def first_table(text):
-    """Returns the rows of the first table of a report in CSV."""
-    table = re.search(r"(^[^#\n].*\n)+", text, re.M)[0]
-    return list(csv.DictReader(table.splitlines()))
+def table_of(text, first_column):
+    """Returns the rows of one table of a report in CSV."""
+    table = re.search(rf"^{first_column},.*\n([^#\n].*\n)*", text, re.M)
+    return list(csv.DictReader(table[0].splitlines()))
 
 
 def axes_by_dimension(split):
@@ -44,7 +44,7 @@ class PinTrial(Trial):
     def pin_another(self, layer, dice):
         """Another split that `explain` lists must be in the plan."""
         text = self.partita("explain", "--layer", layer, "--csv")
-        rivals = [row for row in first_table(text)[1:] if row["step ms"]]
+        rivals = [row for row in table_of(text, "split")[1:] if row["step ms"]]
         if not rivals:
             return
         split = dice.choice(rivals)["split"]
@@ -57,7 +57,7 @@ class PinTrial(Trial):
     def judge(self):
         dice = Dice(f"{self.case.seed} pins")
         try:
-            rows = first_table(self.partita("plan", "--csv"))
+            rows = table_of(self.partita("plan", "--csv"), "layer")
             layers = [row for row in rows if row["split"]]
             self.give_back(dice.sample(layers, min(len(layers), 2)))
             if layers:

@@ -24,8 +24,8 @@ def long(command):
         "traced 500..502",
         long("traced 503..649"),
         long("traced 650..829"),
-        "pins 900..909",
-        long("pins 910..1199"),
+        "pins 921..926",
+        long("pins 927..1099"),
         # Large tensors bring the fused loss head, chunked evaluation and other
         # schedules.
         "optimized 400 --large",
