@@ -33,6 +33,25 @@ std::vector<std::string> layersNamed(StringRef pattern,
   return selected;
 }
 
+/// Says what to explain in place of a layer that is not among `names`, the ones
+/// with a split of their own.
+std::string adviseOnName(StringRef pattern, llvm::ArrayRef<std::string> names,
+                         ModuleOp trained) {
+  plan::Layers layers = plan::layersOf(trained);
+  nn::Selection selected = plan::selectLayers(layers, pattern);
+  if (!selected.indices.empty()) {
+    auto *follower = layers.begin() + selected.indices.front();
+    for (const auto &before :
+         llvm::reverse(llvm::make_range(layers.begin(), follower)))
+      if (llvm::is_contained(names, before.first))
+        return plan::quoted(follower->first) +
+               " is split as its operands are; try " +
+               plan::quoted(before.first) + ", which comes before it";
+  }
+  return "no layer that decides about its split has this name; " +
+         nn::nearNames("layers", pattern, names);
+}
+
 struct ExplainCommand : ModelCommand {
   ExplainCommand();
 
@@ -122,9 +141,8 @@ int ExplainCommand::run() {
       names.push_back(anchor.layer);
   std::vector<std::string> wanted = layersNamed(layer, names, *trained);
   if (wanted.empty())
-    return fail("--layer " + plan::quoted(layer) +
-                ": no layer that decides about its split has this name; " +
-                nn::nearNames("layers", layer, names));
+    return fail("--layer " + plan::quoted(layer) + ": " +
+                adviseOnName(layer, names, *trained));
 
   sweep::Explainer explainer(*trained, graph, options.pipeline);
   if (failed(explainer.prepare())) {

@@ -95,6 +95,10 @@ partita::nn::Match partita::nn::matchLayer(StringRef pattern, LayerName layer,
   std::string wanted = pathOf(pattern), path = pathOf(layer.name);
   if (wanted == path)
     return Match::name;
+  // Tables shorten a long name by an ellipsis in its middle.
+  if (size_t gap = wanted.find("..."); gap != std::string::npos)
+    wanted.replace(gap, StringRef(wanted).substr(gap).find_first_not_of('.'),
+                   "*");
   if (llvm::any_of(parameters, [&](StringRef name) {
         return matchesPattern(pattern, name);
       }))

@@ -118,6 +118,27 @@ static bool carriesOver(const Pin &record) {
   });
 }
 
+/// Exporters name the nodes of a module differently. Returns the only layer of
+/// an entry's module that has its operation, or null.
+static const Layer *findCounterpart(const PlanLayer &entry,
+                                    const Layers &layers) {
+  auto moduleOf = [](StringRef name) {
+    return nn::pathOf(name.rsplit('/').first);
+  };
+  if (!isHeavy(entry.op) && entry.op != nn::GatherOp::getOperationName())
+    return nullptr;
+  std::string module = moduleOf(entry.name);
+  SmallVector<const Layer *> found;
+  for (const auto &[name, layer] : layers)
+    if (llvm::any_of(layer.ops,
+                     [&](const LayerOp &each) {
+                       return each.op->getName().getStringRef() == entry.op;
+                     }) &&
+        moduleOf(name) == module)
+      found.push_back(&layer);
+  return found.size() == 1 ? found.front() : nullptr;
+}
+
 void Pins::addEntries(const Plan &plan, const Layers &layers) {
   llvm::StringMap<const Layer *> byName;
   for (const auto &[name, layer] : layers)
@@ -134,15 +155,9 @@ void Pins::addEntries(const Plan &plan, const Layers &layers) {
       pin.layers = {layer};
       continue;
     }
-    if (pin.isRecord)
-      continue;
-    // TorchScript's exporter appends the operator to the name of a module.
-    auto [module, op] = StringRef(entry.name).rsplit('/');
-    const Layer *main = byName.lookup(nn::pathOf(module));
-    if (main && llvm::is_contained<StringRef>(
-                    {"Gemm", "MatMul", "Conv", "ConvTranspose", "Gather"}, op))
-      pin.layers = {main};
-    else
+    if (const Layer *layer = findCounterpart(entry, layers))
+      pin.layers = {layer};
+    else if (!pin.isRecord)
       select(pin, entry.name, layers);
   }
   if (llvm::none_of(pins, [](const Pin &pin) {
@@ -206,6 +221,12 @@ std::vector<SplitRule> rulesInIr(ModuleOp trained) {
   if (trained->hasAttr(dist::kGridAttr) ||
       !trained.walk(hasSplit).wasInterrupted())
     return {};
+  trained.walk([](Operation *op) {
+    if (op->hasAttr(dist::kSplitAttr) && !nn::isForward(op))
+      emitWarning(op->getLoc())
+          << "the dist.split of a gradient holds for this IR, but reports and "
+             "plan files have those of the forward pass only";
+  });
   std::vector<SplitRule> rules;
   for (const auto &[name, layer] : layersOf(trained)) {
     const LayerOp *leader = nullptr;

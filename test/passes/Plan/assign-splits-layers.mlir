@@ -7,15 +7,15 @@
 // matmul's gradients are left to propagation.
 // ROLES-LABEL: func.func @step
 // ROLES: nn.conv {{.*}} dist.split = #dist.split<n = [pc], h = [pr]>
-// ROLES: nn.relu %{{[a-z0-9_]+}} : tensor
+// ROLES: nn.relu %{{[a-z0-9_.]+}} : tensor
 // ROLES: nn.max_pool {{.*}} dist.split = #dist.split<c = [pr]>
-// ROLES: nn.reshape %{{[a-z0-9_]+}} : tensor
+// ROLES: nn.reshape %{{[a-z0-9_.]+}} : tensor
 // ROLES: nn.matmul {{.*}} {dist.split = #dist.split<k = [pr]>, transpose_b}
 // ROLES: nn.add {{.*}} {dist.split = #dist.split<d0 = [pc, pr]>}
 // ROLES: nn.cross_entropy {{.*}} dist.split = #dist.split<d0 = [pc], d1 = [pr]>
 // ROLES: nn.reduce sum {{.*}} dist.split = #dist.split<d0 = [pc]>
 // ROLES: nn.cross_entropy_grad {{.*}} dist.split = #dist.split<d0 = [pc], d1 = [pr]>
-// ROLES: nn.matmul %{{[a-z0-9_]+}}, %arg3 {dist.split = #dist.split<n = [pr]>, nn.pass = #nn.pass<backward>} : tensor
+// ROLES: nn.matmul %{{[a-z0-9_.]+}}, %arg3 {dist.split = #dist.split<n = [pr]>, nn.pass = #nn.pass<backward>} : tensor
 // ROLES: nn.max_pool_grad {{.*}} dist.split = #dist.split<c = [pr]>
 // ROLES: nn.conv_filter_grad {{.*}} dist.split = #dist.split<n = [pc], h = [pr]>
 // ROLES: nn.conv_input_grad {{.*}} dist.split = #dist.split<n = [pc], h = [pr]>
@@ -26,7 +26,7 @@
 // passes over what follows its operands.
 // LATER-LABEL: func.func @step
 // LATER: nn.conv {{.*}} dist.split = #dist.split<n = [pr]>
-// LATER: nn.relu %{{[a-z0-9_]+}} : tensor
+// LATER: nn.relu %{{[a-z0-9_.]+}} : tensor
 // LATER: nn.max_pool {{.*}} dist.split = #dist.split<>
 // LATER: nn.matmul {{.*}} {dist.split = #dist.split<m = [pc] by 2, n = [pr] at [0:7, 7:8]>, transpose_b}
 // LATER: nn.cross_entropy {{.*}} dist.split = #dist.split<d0 = [pc]>
