@@ -56,19 +56,28 @@ struct ForwardWork {
 } // namespace
 
 /// Returns the pinned layers of `before` that are gone from `after`, or that
-/// their pin does not suit there. A wildcard may lose some of its layers.
+/// their pin does not suit there. A wildcard may lose some of its layers, and a
+/// parameter may get other readers.
 static std::vector<LostLayer> findLostLayers(const PinnedGraph &before,
                                              const PinnedGraph &after) {
+  DenseMap<std::pair<const void *, const void *>, const plan::Pin *> later;
+  for (const plan::Pin &pin : after.pins.all())
+    later[{pin.entry, pin.rule}] = &pin;
   std::vector<LostLayer> lost;
   for (const plan::Pin &pin : before.pins.all()) {
-    bool hasNone = llvm::none_of(pin.layers, [&](const plan::Layer *layer) {
-      return after.find(layer->name);
-    });
+    if (pin.isRecord)
+      continue;
+    ArrayRef<const plan::Layer *> left =
+        later.at({pin.entry, pin.rule})->layers;
     for (const plan::Layer *layer : pin.layers) {
       const plan::Layer *now = after.find(layer->name);
+      bool isNamed = pin.isExact &&
+                     nn::matchLayer(pin.pattern, {layer->name, layer->node}) <=
+                         nn::Match::name;
       // A rule that another overrides must still match something.
-      bool decides = before.pins.of(*layer) == &pin;
-      if (!pin.isRecord && (now ? decides && !pin.suits(*now) : hasNone))
+      if (now ? before.pins.of(*layer) == &pin && !pin.suits(*now) &&
+                    (left.empty() || llvm::is_contained(left, now))
+              : isNamed || left.empty())
         lost.push_back({layer, &pin});
     }
   }
