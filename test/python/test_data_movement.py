@@ -76,6 +76,7 @@ def test_a_plan_keeps_the_graph_that_it_was_made_for(make, rewrite, saved):
     assert saved not in lowered("--plan plan.json --emit train")
     rewrites = json.loads(Path("plan.json").read_text())["rewrites"].split(",")
     rewrites.remove(rewrite)
+    rewrites.remove("defaults")
     older = dict(version=1, grid=dict(data=2), rewrites=",".join(rewrites))
     Path("plan.json").write_text(json.dumps(older))
     assert saved in lowered("--plan plan.json --emit train")

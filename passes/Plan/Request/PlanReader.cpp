@@ -166,8 +166,12 @@ public:
          {"semantics", [&](auto &e) { string(e); }},
          {"layers", [&](auto &e) { readEach(e, &Reader::readLayer); }},
          {"parameters", [&](auto &e) { readEach(e, &Reader::readParameter); }},
-         {"rewrites",
-          [&](auto &e) { plan.rewrites = string(e).value_or(""); }}});
+         {"rewrites", [&](auto &e) {
+            // An empty list allows no rewrite, unlike a missing one.
+            plan.rewrites = string(e).value_or("");
+            if (plan.rewrites.empty())
+              plan.rewrites = "none";
+          }}});
     respellAxes();
     if (axisOrder)
       orderAxes(*axisOrder);
