@@ -14,9 +14,10 @@ show() {
 
 # Four ranks form a grid of 2 x 2. Its axis "outer" splits the batch. Over
 # "inner", the first layer splits the image and the second its own weights.
+# They are the modules 0 and 2 of a Sequential.
 partita compile convnet.onnx --batch 2 --grid outer=2,inner=2 \
-  --split '*conv2d=batch:outer,domain.h:inner' \
-  --split '*conv2d_1=batch:outer,model:inner' \
+  --split '0=batch:outer,domain.h:inner' \
+  --split '2=batch:outer,model:inner' \
   --save-temps ir --emit source -o convnet.src
 
 show ir/1-import.mlir 'nn\.conv ' \
@@ -29,7 +30,7 @@ show ir/4-spmd.mlir 'spmd\.(halo_exchange|all_gather)|nn\.conv ' \
   'One rank has one sample, half of its rows plus a halo, then half the channels.'
 show ir/5-schedule.mlir 'spmd\.(communicate halo|launch "nn\.conv"|wait . on +compute)' \
   'The halo travels on the stream comm while the convolution runs without it.'
-show convnet.src/train.cpp '^ +nodeConv2d(Halo\.\w+)?\(co' \
+show convnet.src/train.cpp '^ +v0(Halo\.\w+)?\(co' \
   'The program makes the same calls to the runtime.'
 
 printf '\n== convnet.src/certificate.json\n%s\n\n' \
