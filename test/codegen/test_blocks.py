@@ -60,14 +60,14 @@ def emit(model: str, flags: str, blocks: int) -> Path:
 def scheduled(function: str) -> Iterator[tuple]:
     """Yields the stream and the offsets of each action, or its event."""
     offsets = dict(
-        re.findall(r'(%\d+) = spmd.buffer .*?" at \D*(\d+)', function)
+        re.findall(r'(%[\w.]+) = spmd.buffer .*?" at \D*(\d+)', function)
     )
     for kind, rest in re.findall(r"^ +spmd\.(\w+) (.*)", function, re.M):
         if kind in ("record", "wait"):
             event, stream = re.match(r"(\d+) on +(\w+)", rest).groups()
             yield kind, stream, event
         elif kind in ("launch", "communicate"):
-            places = [offsets[each] for each in re.findall(r"%\d+", rest)]
+            places = [offsets[each] for each in re.findall(r"%[\w.]+", rest)]
             if staged := re.search(r"staged = array<i64: (.*?)>", rest):
                 pairs = zip(places, staged[1].split(", "), strict=True)
                 places = [home if at == "-1" else at for home, at in pairs]

@@ -44,7 +44,7 @@ GROUPS = {"model": list(MODELS), **OPTIONS}
 TRAINED = [name for name in MODELS if name != "packed"]
 ALL = [(group, flags) for group in GROUPS for flags in GROUPS[group]]
 DEFAULTS = {group: flags[0] for group, flags in OPTIONS.items()}
-NOT_FOR_USERS = r"compiler bug|contract of|not proven|#dist|spmd\.|%\w+ = "
+NOT_FOR_USERS = r"compiler bug|contract of|not proven|#dist|spmd\.|%[\w.]+ = "
 
 
 def check_flags():

@@ -25,7 +25,7 @@ from safetensors.torch import load_file
 
 SECONDS = 300
 
-NOT_FOR_USERS = r"compiler bug|contract of|not proven|#dist|spmd\.|%\w+ = |' op |emitted program|Stack dump|internal"
+NOT_FOR_USERS = r"compiler bug|contract of|not proven|#dist|spmd\.|%[\w.]+ = |' op |emitted program|Stack dump|internal"
 
 
 class Verdict(Exception):
