@@ -26,7 +26,7 @@
 
 namespace partita::codegen {
 
-/// What the search knows of a statement.
+/// Describes a statement to the search for repeats.
 struct RepeatItem {
   /// Statements with equal keys differ only in what a table can hold.
   unsigned key = 0;

@@ -29,10 +29,10 @@ namespace partita::codegen {
 /// A value for each row; it is empty in rows that do not read it.
 using Cells = std::vector<ClassTexts>;
 
-/// Whether `whole` has the value of `part` in every row that `part` reads.
+/// True if `whole` has the value of `part` in every row that `part` reads.
 bool covers(const Cells &whole, const Cells &part);
 
-/// Whether all rows that read a value read the same.
+/// True if all rows that read a value read the same.
 bool isUniform(const Cells &cells);
 
 class RowTable {

@@ -279,7 +279,7 @@ std::string RankPrinter::pointer(BodyStatement &statement, const Buffer &buffer,
 // Statements
 //===----------------------------------------------------------------------===//
 
-/// Whether a launch belongs to a layer. Work on parameters and buckets is
+/// True if a launch belongs to a layer. Work on parameters and buckets is
 /// placed where it suits the communication, and so need not repeat with blocks.
 static bool computesLayer(const Phase &phase, spmd::LaunchOp launch) {
   return launch.getStream() == spmd::Stream::compute &&

@@ -16,7 +16,7 @@ namespace partita::codegen {
 
 /// A statement of a function, with what surrounds it.
 struct BodyStatement : Statement {
-  /// What it does, such as "allReduce"; a condition for it is named so.
+  /// A condition for the statement is named after this, such as "allReduce".
   std::string title;
   /// The empty lines and comments above it, as they are printed.
   std::string above;

@@ -110,7 +110,7 @@ public:
   void print(llvm::raw_ostream &os);
   /// Whether tensors change their layout.
   bool hasMoves() const { return !moves.empty(); }
-  /// Whether some statements are printed once for several blocks.
+  /// True if some statements are printed once for several blocks.
   bool hasBlocks() const;
   /// The table of what differs between the classes; after `print`.
   void printNumbers(llvm::raw_ostream &os) const;

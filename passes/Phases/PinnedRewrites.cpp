@@ -37,7 +37,7 @@ struct LostLayer {
   const plan::Pin *pin;
 };
 
-/// What the forward pass does for one batch.
+/// Counts the operations of the forward pass, and the bytes that they write.
 struct ForwardWork {
   explicit ForwardWork(ModuleOp module) {
     module.walk([&](nn::PartitionableOp op) {

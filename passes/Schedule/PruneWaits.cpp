@@ -122,7 +122,7 @@ public:
   /// The place that a wait first waits for in a step that follows another.
   int64_t toldBy(Operation *wait) const { return told.lookup(wait); }
 
-  /// Whether a stream would know too little without `wait`.
+  /// True if a stream would know too little without `wait`.
   bool needs(spmd::WaitOp wait) {
     bool isNeeded = addCover(wait, -1);
     addCover(wait, 1);

@@ -51,7 +51,7 @@ enum class Match {
 Match matchLayer(llvm::StringRef pattern, LayerName layer,
                  llvm::ArrayRef<llvm::StringRef> parameters = {});
 
-/// What a pattern selects of some things, by their places among all.
+/// Lists the things that a pattern selects, by their places among all.
 struct Selection {
   Match match = Match::none;
   llvm::SmallVector<size_t> indices;

@@ -37,7 +37,7 @@ namespace partita {
 
 namespace {
 
-/// What has become of a pin.
+/// Records where a pin has been applied, so that unused items can be reported.
 struct Choice {
   const Pin &pin;
   /// Faults of the pin alone are reported here.

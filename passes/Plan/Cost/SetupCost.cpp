@@ -42,7 +42,7 @@ MicroBatches microBatchesOf(ArrayRef<int64_t> shares, ArrayRef<int64_t> sizes,
       std::accumulate(shares.begin(), shares.end(), int64_t(0)), batches.sizes);
 }
 
-/// Whether two ranks keep the same bytes of state.
+/// True if two ranks keep the same bytes of state.
 template <typename RankState>
 bool haveEqualState(const RankState &a, const RankState &b) {
   auto figuresOf = [](const RankState &rank) {

@@ -74,7 +74,7 @@ private:
     /// True if a shape that promised to be faster has not fitted.
     bool isShortOfMemory = false;
   };
-  /// What has been worked out for a shape. A trial corrects the estimates of
+  /// Keeps the results for one shape. A trial corrects the estimates of
   /// its own family, so the next sweep finds most of this unchanged.
   struct Worked {
     PipelineCorrections corrections;

@@ -39,7 +39,7 @@ struct LayerCollective {
 void addCollective(std::vector<LayerCollective> &list,
                    const LayerCollective &collective);
 
-/// What one rank does for a layer in a step.
+/// Sums up the work of one rank for a layer in a step.
 struct LayerCost {
   /// The seconds of its launches. A launch in the `loss` may do the work of
   /// both passes, `backward` includes recomputation, and `packing` copies
