@@ -17,8 +17,9 @@ namespace partita::codegen {
 /// The type of a table's field for dimensions or offsets.
 inline constexpr char kNumberList[] = "std::initializer_list<std::int64_t>";
 
-/// Prints the statements of describe() of which there is one for each tensor.
-/// With tables, those of one form become a loop over a table of their operands.
+/// Prints the statements that the program's describe() has for each tensor. In
+/// a large program, those that differ only in their operands become one loop
+/// over a table.
 class SetupCalls {
 public:
   /// `os` gets the statements, and `tables` the definitions that they need.

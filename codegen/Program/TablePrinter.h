@@ -60,8 +60,8 @@ public:
                llvm::StringRef target, SplitTables &splits)
       : schedule(schedule), name(name), target(target), splits(splits) {}
 
-  /// With `usesTables`, loops over tables replace the statements for each
-  /// tensor. Errors are diagnostics.
+  /// If `usesTables` is set, prints loops over tables in place of a statement
+  /// for each tensor. Fails after diagnostics.
   mlir::LogicalResult print(llvm::raw_ostream &os, bool usesTables);
 
 private:
