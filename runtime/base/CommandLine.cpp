@@ -84,7 +84,20 @@ CommandLine::CommandLine(std::string command, std::string usage,
     : command(std::move(command)), usage(std::move(usage)),
       summary(std::move(summary)) {}
 
+bool CommandLine::isUrl(const std::string &path) {
+  std::size_t colon = path.find(":/");
+  if (colon == std::string::npos || path.find('/') < colon)
+    return false;
+  // Python's pathlib leaves only one of the two slashes.
+  const Words stores = {"s3", "gs", "gcs", "az", "abfs", "hdfs", "hf", "https"};
+  return path.compare(colon, 3, "://") == 0 ||
+         std::count(stores.begin(), stores.end(), path.substr(0, colon)) > 0;
+}
+
 std::string CommandLine::Option::apply(const std::string &given) const {
+  if (pathOf(given) != Path::none && isUrl(given))
+    return "found the URL '" + given +
+           "', expected a path; mount the bucket, or copy the files";
   std::string fault = set(given);
   return fault.empty() || hasOwnMessages
              ? fault

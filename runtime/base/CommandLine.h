@@ -107,6 +107,9 @@ public:
   /// [options]".
   CommandLine(std::string command, std::string usage, std::string summary);
 
+  /// No option takes such a value for a path.
+  static bool isUrl(const std::string &path);
+
   /// Starts a group of options in the help.
   void heading(std::string text);
   /// These return the new option, which is valid until the next one is added.

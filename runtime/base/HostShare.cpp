@@ -36,11 +36,21 @@ std::optional<int> partita::coresOfProcess() {
   return std::nullopt;
 }
 
+int partita::usableCores() {
+  int cores = static_cast<int>(std::thread::hardware_concurrency());
+  if (const char *given = std::getenv(kHostCoresVariable))
+    cores = std::min(cores, int(std::strtol(given, nullptr, 10)));
+  return std::max(1, std::min(cores, cpuQuota().value_or(cores)));
+}
+
 int partita::threadsPerRank(int ranksOnMachine, int ranksInProcess) {
-  if (std::optional<int> own = coresOfProcess())
-    return std::max(1, *own / ranksInProcess);
-  int all = static_cast<int>(std::thread::hardware_concurrency());
-  return std::max(1, all / ranksOnMachine);
+  int share = usableCores() / ranksOnMachine;
+  std::optional<int> own = coresOfProcess();
+  if (!own)
+    return std::max(1, share);
+  // A quota or a launcher's figure covers all ranks, however they are bound.
+  bool isShared = std::getenv(kHostCoresVariable) || cpuQuota();
+  return std::max(1, std::min(*own / ranksInProcess, isShared ? share : *own));
 }
 
 std::optional<std::int64_t> partita::kernelBytes(const char *path,
@@ -72,27 +82,65 @@ static std::int64_t usedBytes(const std::string &directory, bool isUnified) {
   return std::max<std::int64_t>(used, 0);
 }
 
-static MemoryLimit tightestLimit(const std::string &root, bool countsUse) {
-  MemoryLimit tightest;
+namespace {
+struct ControlGroup {
+  std::string name, directory;
+  bool isUnified;
+};
+} // namespace
+
+/// Returns the groups of a controller that contain this process.
+static std::vector<ControlGroup> groupsOf(const std::string &controller,
+                                          const std::string &root) {
+  std::vector<ControlGroup> groups;
   std::ifstream lines(root + "/proc/self/cgroup");
-  // "0::/PATH" in version 2, "ID:memory:/PATH" in version 1.
+  // "0::/PATH" in version 2, "ID:CONTROLLER,...:/PATH" in version 1.
   for (std::string line; std::getline(lines, line);) {
     bool isUnified = line.rfind("0::", 0) == 0;
-    if (!isUnified && line.find(":memory:") == std::string::npos)
+    std::string head = line.substr(0, line.find('/')),
+                name = line.substr(head.size());
+    std::replace(head.begin(), head.end(), ',', ':');
+    if (!isUnified && head.find(':' + controller + ':') == std::string::npos)
       continue;
     std::string top =
-        root + (isUnified ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory");
-    std::string group = line.substr(std::min(line.find('/'), line.size()));
-    for (;; group.erase(group.rfind('/'))) {
-      std::optional<std::int64_t> bytes = numberIn(
-          top + group + (isUnified ? "/memory.max" : "/memory.limit_in_bytes"));
-      if (bytes && countsUse)
-        *bytes -= std::min(*bytes, usedBytes(top + group, isUnified));
-      if (bytes && *bytes < tightest.bytes)
-        tightest = {*bytes, group};
-      if (group.empty())
+        root + "/sys/fs/cgroup" + (isUnified ? "" : '/' + controller);
+    for (;; name.erase(name.rfind('/'))) {
+      groups.push_back({name, top + name, isUnified});
+      if (name.empty())
         break;
     }
+  }
+  return groups;
+}
+
+std::optional<int> partita::cpuQuota(const std::string &root) {
+  std::optional<int> least;
+  for (const ControlGroup &group : groupsOf("cpu", root)) {
+    std::int64_t time = 0, period = 0;
+    if (group.isUnified) {
+      std::ifstream(group.directory + "/cpu.max") >> time >> period;
+    } else {
+      time = numberIn(group.directory + "/cpu.cfs_quota_us").value_or(0);
+      period = numberIn(group.directory + "/cpu.cfs_period_us").value_or(0);
+    }
+    if (time <= 0 || period <= 0)
+      continue;
+    // One thread too many would have all of them throttled.
+    int cores = int(std::clamp<std::int64_t>(time / period, 1, INT32_MAX));
+    least = std::min(cores, least.value_or(cores));
+  }
+  return least;
+}
+
+static MemoryLimit tightestLimit(const std::string &root, bool countsUse) {
+  MemoryLimit tightest;
+  for (const auto &[name, directory, isUnified] : groupsOf("memory", root)) {
+    std::optional<std::int64_t> bytes = numberIn(
+        directory + (isUnified ? "/memory.max" : "/memory.limit_in_bytes"));
+    if (bytes && countsUse)
+      *bytes -= std::min(*bytes, usedBytes(directory, isUnified));
+    if (bytes && *bytes < tightest.bytes)
+      tightest = {*bytes, name};
   }
   return tightest;
 }

@@ -17,6 +17,16 @@ namespace partita {
 
 std::string hostName();
 
+/// A launcher says in this variable how many cores the ranks of a host share.
+constexpr char kHostCoresVariable[] = "PARTITA_HOST_CORES";
+
+/// Returns how many cores' time the control groups of this process allow, if
+/// they limit it. `root` stands for the root of the file system.
+std::optional<int> cpuQuota(const std::string &root = "");
+
+/// Returns the cores that all ranks of the job on this machine may keep busy.
+int usableCores();
+
 /// The cores that this process is bound to or that Slurm has reserved for it;
 /// nothing if it may use the whole machine.
 std::optional<int> coresOfProcess();

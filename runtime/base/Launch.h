@@ -10,19 +10,29 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace partita {
+
+/// While this variable is set, a scheduler's variables do not count. It is
+/// "off", or the directory through which the joined copies are reached.
+constexpr char kCopiesVariable[] = "PARTITA_COPIES";
 
 /// What a launcher tells a process through its environment, before MPI is
 /// initialised.
 struct Launch {
-  /// "mpirun", "srun" or "torchrun".
+  /// This is "mpirun", "srun", "torchrun" or "the scheduler".
   std::string launcher;
   int rank = 0;
   /// 0 where only MPI can tell.
   int size = 0;
   /// Whether the launcher gives MPI a way to find the other processes.
   bool isJoinable = true;
+  /// One of these names reaches the host of rank 0. mpirun tells none.
+  std::vector<std::string> firstHost = {};
+  /// This text is the same in all processes, and tells their job from others.
+  std::string job = {};
+  bool isOnOneHost = false;
 
   /// As "srun -n 4".
   std::string command(int ranks) const;
@@ -35,6 +45,10 @@ struct Launch {
 /// Nothing for a process that stands alone, as a batch script or the only task
 /// of srun does.
 std::optional<Launch> detectLaunch();
+
+/// Removes the variables by which a child, or its Open MPI, would take itself
+/// for a task of the scheduler.
+void forgetScheduler();
 
 /// The cores that Slurm has reserved for this process, if it says so.
 std::optional<int> coresOfTask();

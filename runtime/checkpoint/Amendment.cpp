@@ -16,7 +16,6 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <filesystem>
 
 using namespace partita;
 
@@ -45,7 +44,7 @@ static void mergeFiles(const Safetensors &stored, const Safetensors &changes,
     writer.note(key, text);
   }
   writer.note(kAmendedNote, "true");
-  writer.begin(path);
+  writer.begin(path, /*atOnce=*/true);
   for (const auto &each : tensors)
     writer.append(each.second.data, each.second.bytes);
   writer.commit();
@@ -83,7 +82,7 @@ void partita::amendCheckpoint(const std::string &checkpoints,
         mergeFiles(Safetensors(from), Safetensors(changes),
                    joinPath(folder, name));
       else
-        std::filesystem::copy_file(from, joinPath(folder, name));
+        copyFile(from, joinPath(folder, name));
     }
   });
 }

@@ -213,11 +213,12 @@ void Saver::advance() {
 FileChecksum Saver::writeFileOf(SafetensorsWriter writer,
                                 const SharedWriter::File &file,
                                 const std::optional<ReplicaFile> &written) {
-  // No rank has a part of an average.
-  if (sharesFiles && std::none_of(file.entries.begin(), file.entries.end(),
-                                  [](const FileEntry &entry) {
-                                    return entry.replica == kAverage;
-                                  })) {
+  // No rank has a part of an average, and a bucket's object has one writer.
+  if (sharesFiles &&
+      !isBucketLike(std::filesystem::path(file.path).parent_path()) &&
+      std::none_of(
+          file.entries.begin(), file.entries.end(),
+          [](const FileEntry &entry) { return entry.replica == kAverage; })) {
     if (auto checksum = shared.write(file, link, [this] { advance(); }))
       return *checksum;
     sharesFiles = false;
@@ -229,7 +230,7 @@ FileChecksum Saver::writeFileOf(SafetensorsWriter writer,
     written->read(replica, tensor, chunk, out);
     advance();
   };
-  writer.begin(file.path);
+  writer.begin(file.path, /*atOnce=*/file.isInDraft);
   std::vector<std::byte> buffer(kChunkBytes);
   for (auto [tensor, replica] : file.entries) {
     if (file.host.has(*tensor)) {
@@ -265,7 +266,8 @@ FileChecksum Saver::writeTensors(const std::vector<const Tensor *> &tensors,
                           host,
                           step,
                           isUrgent,
-                          /*syncs=*/purpose == Purpose::result && !isUrgent};
+                          /*syncs=*/purpose == Purpose::result && !isUrgent,
+                          /*isInDraft=*/purpose == Purpose::checkpoint};
   for (const Tensor *tensor : tensors)
     file.entries.push_back(
         {purpose == Purpose::result ? &averageOf(program, *tensor) : tensor,
@@ -276,8 +278,14 @@ FileChecksum Saver::writeTensors(const std::vector<const Tensor *> &tensors,
 FileChecksum Saver::writeReplicas(const std::string &path, bool isUrgent) {
   SafetensorsWriter writer = ReplicaFile::announce(program);
   const HostState nothing;
-  SharedWriter::File file{path,     writer.header(), {}, nothing, /*step=*/0,
-                          isUrgent, /*syncs=*/false};
+  SharedWriter::File file{path,
+                          writer.header(),
+                          {},
+                          nothing,
+                          /*step=*/0,
+                          isUrgent,
+                          /*syncs=*/false,
+                          /*isInDraft=*/true};
   for (const Tensor *tensor : changingVariables(program))
     for (int replica = 0; replica < countReplicas(program); ++replica)
       file.entries.push_back({tensor, replica});

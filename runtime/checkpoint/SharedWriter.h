@@ -50,6 +50,8 @@ public:
     bool isUrgent;
     /// See NewFile::commit.
     bool syncs;
+    /// If set, nobody reads the file's directory before that is complete.
+    bool isInDraft;
   };
 
   /// Writes a file on rank 0, together with the other ranks, and returns its

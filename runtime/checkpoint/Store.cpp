@@ -24,15 +24,36 @@ std::string partita::nameOfStep(std::int64_t step) {
   return name;
 }
 
+/// A checkpoint has this ending until the one that it replaces is gone.
+static const std::string kSuccessor = ".next";
+
+static bool isIncomplete(const std::string &folder) {
+  std::error_code ignored;
+  if (!fileExists(joinPath(folder, kIncompleteMark)))
+    return isFolder(folder) && fs::is_empty(folder, ignored);
+  try {
+    MappedFile text(joinPath(folder, kIndexFile));
+    parseCheckpointIndex(text.text(), text.path());
+    return false;
+  } catch (const NewerFormat &) {
+    return false;
+  } catch (const Error &) {
+    return true;
+  }
+}
+
+static bool namesStep(const std::string &name, std::int64_t &step) {
+  step = std::strtoll(name.c_str() + (name.find('-') + 1), nullptr, 10);
+  return name == nameOfStep(step);
+}
+
 std::vector<std::string> partita::listCheckpoints(const std::string &folder) {
   std::map<std::int64_t, std::string, std::greater<>> byStep;
   std::error_code error;
   for (const fs::directory_entry &entry :
        fs::directory_iterator(folder, error)) {
-    std::string name = entry.path().filename().string();
-    std::int64_t step =
-        std::strtoll(name.c_str() + (name.find('-') + 1), nullptr, 10);
-    if (name == nameOfStep(step))
+    if (std::int64_t step = 0;
+        namesStep(entry.path().filename(), step) && !isIncomplete(entry.path()))
       byStep[step] = entry.path().string();
   }
   if (error)
@@ -77,12 +98,34 @@ CheckpointSearch partita::findCheckpoint(const std::string &path) {
   return search;
 }
 
-static void renameFolder(const std::string &from, const std::string &to) {
+static void writeAtOnce(const std::string &path, std::string_view text) {
+  NewFile file(path, /*atOnce=*/true);
+  file.write(text.data(), text.size());
+  file.commit(/*syncs=*/false);
+}
+
+static std::vector<fs::path> entriesOf(const std::string &folder) {
+  std::error_code ignored;
+  return {fs::directory_iterator(folder, ignored), {}};
+}
+
+static void removePath(const fs::path &path) {
   std::error_code error;
-  fs::rename(from, to, error);
-  if (error)
-    throw Error("cannot rename '" + from + "' to '" + to +
-                "': " + error.message());
+  if (fs::remove_all(path, error); error)
+    throw Error("cannot remove '" + path.string() + "': " + error.message());
+}
+
+/// Removes a directory such that no rest of it is taken for a checkpoint.
+static void dismantle(const std::string &folder) {
+  std::string mark = joinPath(folder, kIncompleteMark);
+  if (isFolder(folder) && !fileExists(mark))
+    writeAtOnce(mark, "");
+  if (isFolder(folder))
+    removePath(joinPath(folder, kIndexFile));
+  for (const fs::path &file : entriesOf(folder))
+    if (file != mark)
+      removePath(file);
+  removePath(folder);
 }
 
 CheckpointStore::CheckpointStore(std::string folder, std::int64_t keep)
@@ -90,7 +133,38 @@ CheckpointStore::CheckpointStore(std::string folder, std::int64_t keep)
   makeFolder(path);
   lock.emplace(path, "another run writes checkpoints to '" + path +
                          "'; stop it or choose another directory");
-  clearScratch();
+  renames = !isBucketLike(path);
+  try {
+    recover();
+    std::string trial = joinPath(path, ".trial");
+    removePath(trial);
+    create(trial, [](const std::string &draft) {
+      std::string index = joinPath(draft, kIndexFile);
+      writeAtOnce(index, "\n");
+      syncFile(index);
+      checksumOfFile(index);
+    });
+    discard(trial);
+  } catch (const Error &error) {
+    throw Error("--checkpoint: " + std::string(error.what()) +
+                "; give a directory in which files can be created, read and "
+                "removed");
+  }
+}
+
+void CheckpointStore::recover() const {
+  removePath(scratch());
+  std::int64_t step = 0;
+  for (const fs::path &each : entriesOf(path))
+    if (namesStep(each.stem(), step) &&
+        (!each.has_extension() || each.extension() == kSuccessor) &&
+        isIncomplete(each))
+      dismantle(each);
+  for (const fs::path &each : entriesOf(path))
+    if (each.extension() == kSuccessor && namesStep(each.stem(), step)) {
+      discard(pathOf(step));
+      adopt(each, nameOfStep(step));
+    }
 }
 
 std::string CheckpointStore::pathOf(std::int64_t step) const {
@@ -98,12 +172,47 @@ std::string CheckpointStore::pathOf(std::int64_t step) const {
 }
 
 std::string CheckpointStore::scratch() const {
-  return joinPath(path, ".incomplete");
+  return joinPath(path, kIncompleteMark);
 }
 
-void CheckpointStore::clearScratch() const {
-  std::error_code ignored;
-  fs::remove_all(scratch(), ignored);
+void CheckpointStore::create(
+    const std::string &target,
+    const std::function<void(const std::string &)> &fill) const {
+  std::string draft = renames ? scratch() : target,
+              mark = joinPath(draft, kIncompleteMark);
+  try {
+    dismantle(draft);
+    makeFolder(draft);
+    writeAtOnce(mark, "");
+    fill(draft);
+    removePath(mark);
+    if (renames)
+      movePath(draft, target);
+  } catch (...) {
+    std::error_code ignored;
+    fs::remove_all(draft, ignored);
+    throw;
+  }
+}
+
+void CheckpointStore::discard(const std::string &checkpoint) const {
+  if (!renames || !fileExists(checkpoint))
+    return dismantle(checkpoint);
+  movePath(checkpoint, scratch());
+  removePath(scratch());
+}
+
+void CheckpointStore::adopt(const std::string &checkpoint,
+                            const std::string &name) const {
+  if (renames && rename(checkpoint.c_str(), joinPath(path, name).c_str()) == 0)
+    return;
+  create(joinPath(path, name), [&](const std::string &draft) {
+    for (const fs::path &file : entriesOf(checkpoint))
+      if (file.filename() != kIndexFile && file.filename() != kIncompleteMark)
+        copyFile(file, draft / file.filename());
+    copyFile(joinPath(checkpoint, kIndexFile), joinPath(draft, kIndexFile));
+  });
+  dismantle(checkpoint);
 }
 
 void CheckpointStore::continueFrom(const CheckpointSearch &search) {
@@ -119,65 +228,68 @@ void CheckpointStore::continueFrom(const CheckpointSearch &search) {
                   "', which this run does not start from; continue it with "
                   "--resume auto, or choose another directory");
     fs::remove_all(each + ".damaged", ignored);
-    renameFolder(each, each + ".damaged");
+    movePath(each, each + ".damaged");
   }
 }
 
-static void syncCheckpoint(const std::string &folder,
-                           const CheckpointIndex &index) {
+static void syncTensors(const std::string &folder,
+                        const CheckpointIndex &index) {
   for (const std::string &name : index.tensorFiles())
     syncFile(joinPath(folder, name));
-  syncFile(joinPath(folder, kIndexFile));
-  syncFolder(folder);
 }
 
-void CheckpointStore::stage(CheckpointIndex &index,
+void CheckpointStore::write(const std::string &target, CheckpointIndex &index,
+                            bool isUrgent,
                             const TensorWriter &writeTensors) const {
-  makeFolder(scratch());
-  writeTensors(scratch(), index);
-  for (const std::string &name : index.tensorFiles())
-    if (index.files[name].hash.empty())
-      index.files[name] = checksumOfFile(joinPath(scratch(), name));
-  writeFile(joinPath(scratch(), kIndexFile), dumpCheckpointIndex(index),
-            /*syncs=*/false);
+  auto syncIndex = [](const std::string &folder) {
+    syncFile(joinPath(folder, kIndexFile));
+    syncFolder(folder);
+  };
+  create(target, [&](const std::string &draft) {
+    writeTensors(draft, index);
+    for (const std::string &name : index.tensorFiles())
+      if (index.files[name].hash.empty())
+        index.files[name] = checksumOfFile(joinPath(draft, name));
+    if (!isUrgent)
+      syncTensors(draft, index);
+    writeAtOnce(joinPath(draft, kIndexFile), dumpCheckpointIndex(index));
+    if (!isUrgent)
+      syncIndex(draft);
+  });
+  if (isUrgent) {
+    syncTensors(target, index);
+    syncIndex(target);
+  }
+  syncFolder(path);
 }
 
 void CheckpointStore::replace(CheckpointIndex index,
                               const TensorWriter &writeTensors) {
-  std::string target = pathOf(index.state.step), old = target + ".replaced";
-  stage(index, writeTensors);
-  syncCheckpoint(scratch(), index);
-  // Network file systems cannot exchange two directories at once.
-  if (renameat2(AT_FDCWD, scratch().c_str(), AT_FDCWD, target.c_str(),
-                RENAME_EXCHANGE) != 0) {
-    renameFolder(target, old);
-    renameFolder(scratch(), target);
-    renameFolder(old, scratch());
-  }
+  std::string target = pathOf(index.state.step), next = target + kSuccessor;
+  write(next, index, /*isUrgent=*/false, writeTensors);
+  // Few file systems can exchange two directories at once.
+  if (renames && renameat2(AT_FDCWD, next.c_str(), AT_FDCWD, target.c_str(),
+                           RENAME_EXCHANGE) == 0)
+    discard(next);
+  else
+    recover();
   syncFolder(path);
-  clearScratch();
 }
 
 void CheckpointStore::add(CheckpointIndex index, bool isUrgent,
                           const TensorWriter &writeTensors) {
   std::string target = pathOf(index.state.step);
-  if (fileExists(target))
+  if (fileExists(target) && !isIncomplete(target))
     return;
+  write(target, index, isUrgent, writeTensors);
   try {
-    stage(index, writeTensors);
-    if (!isUrgent)
-      syncCheckpoint(scratch(), index);
-    renameFolder(scratch(), target);
-  } catch (...) {
-    clearScratch();
-    throw;
-  }
-  if (isUrgent)
-    syncCheckpoint(target, index);
-  syncFolder(path);
-  std::vector<std::string> all = listCheckpoints(path);
-  for (; keep > 0 && std::int64_t(all.size()) > keep; all.pop_back()) {
-    renameFolder(all.back(), scratch());
-    clearScratch();
+    recover();
+    std::vector<std::string> all = listCheckpoints(path);
+    for (; keep > 0 && std::int64_t(all.size()) > keep; all.pop_back())
+      discard(all.back());
+  } catch (const Error &error) {
+    // Some mounts remove no file that another program has open.
+    std::fprintf(stderr, "warning: %s; the next checkpoint tries again\n",
+                 error.what());
   }
 }

@@ -5,8 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A checkpoint is a subdirectory that appears and disappears by one rename, so
-// that a process may be killed at any moment. Only rank 0 uses these.
+// A process may be killed at any moment. So the files of a checkpoint are
+// written into a marked directory, its index comes last and goes first, and a
+// marked directory without a valid index is no checkpoint. Where directories
+// can be renamed, that one also has another name meanwhile. Only rank 0 writes.
 //
 //===----------------------------------------------------------------------===//
 
@@ -19,6 +21,9 @@
 #include <functional>
 
 namespace partita {
+
+/// This file marks the directory of a checkpoint that is coming or going.
+constexpr const char *kIncompleteMark = ".incomplete";
 
 struct Checkpoint {
   std::string path;
@@ -44,8 +49,8 @@ CheckpointSearch findCheckpoint(const std::string &path);
 /// The directory that a run writes to.
 class CheckpointStore {
 public:
-  /// Creates and locks it, and removes what a killed writer left. `keep` is 0
-  /// for all.
+  /// Creates and locks it, removes what a killed writer left, and tries to add
+  /// and remove a checkpoint. `keep` is 0 for all.
   CheckpointStore(std::string path, std::int64_t keep);
 
   /// Sets damaged checkpoints aside. Throws `Error` if the run would overwrite
@@ -66,18 +71,25 @@ public:
   /// Writes another checkpoint in place of the one of the same step.
   void replace(CheckpointIndex index, const TensorWriter &writeTensors);
 
+  /// Takes over a whole checkpoint, of a step that has none here.
+  void adopt(const std::string &checkpoint, const std::string &name) const;
+  void discard(const std::string &checkpoint) const;
+
   std::string pathOf(std::int64_t step) const;
 
 private:
-  /// Writes a whole checkpoint into the scratch directory.
-  void stage(CheckpointIndex &index, const TensorWriter &writeTensors) const;
-  /// Where checkpoints are incomplete, coming or going.
+  /// Lets `fill` write a checkpoint with its index, which then is `target`.
+  void create(const std::string &target,
+              const std::function<void(const std::string &folder)> &fill) const;
+  void write(const std::string &target, CheckpointIndex &index, bool isUrgent,
+             const TensorWriter &writeTensors) const;
+  void recover() const;
   std::string scratch() const;
-  void clearScratch() const;
 
   std::string path;
   std::int64_t keep;
   std::optional<FileLock> lock;
+  bool renames = true;
 };
 
 } // namespace partita

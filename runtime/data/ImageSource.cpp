@@ -7,6 +7,7 @@
 
 #include "data/ImageSource.h"
 
+#include "base/HostShare.h"
 #include "data/ImageTransform.h"
 #include "data/InputReader.h"
 
@@ -32,7 +33,7 @@ public:
     const ImageOptions &options = augmentation.options;
     const Tensor &tensor = input.tensor;
     if (threads == 0)
-      threads = std::clamp(std::thread::hardware_concurrency() / 4, 1u, 8u);
+      threads = std::clamp(usableCores() / 4, 1, 8);
     if (!options.mean.empty() &&
         (type == DType::u8 ||
          std::max(options.mean.size(), options.deviation.size()) >

@@ -7,6 +7,7 @@
 
 #include "data/SampleServer.h"
 
+#include "base/HostShare.h"
 #include "data/Labels.h"
 #include "io/ArrayView.h"
 
@@ -160,8 +161,7 @@ std::string SampleServer::newName() {
 
 static int workersFor(const Program &program, const DataOptions &options) {
   // On CPUs the step itself needs most cores.
-  int share = int(std::thread::hardware_concurrency()) /
-              (program.target == "cuda" ? 2 : 4);
+  int share = usableCores() / (program.target == "cuda" ? 2 : 4);
   return std::max(1, options.workers.value_or(std::min(share, 8)));
 }
 

@@ -19,7 +19,9 @@
 #include <filesystem>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <unistd.h>
+#include <utility>
 
 using namespace partita;
 
@@ -58,9 +60,9 @@ void MappedFile::evict() const {
     madvise(const_cast<std::byte *>(start), length, MADV_DONTNEED);
 }
 
-NewFile::NewFile(std::string path)
+NewFile::NewFile(std::string path, bool atOnce)
     : path(std::move(path)),
-      beside(this->path + ".new-" + std::to_string(getpid())) {
+      beside(this->path + (atOnce ? "" : ".new-" + std::to_string(getpid()))) {
   descriptor =
       open(beside.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
   if (descriptor < 0)
@@ -94,13 +96,14 @@ void NewFile::write(const void *data, std::size_t bytes) {
 void NewFile::commit(bool syncs) {
   if (syncs && fsync(descriptor) != 0)
     failed("write");
-  int closed = close(descriptor);
-  descriptor = -1;
-  if (closed != 0 || rename(beside.c_str(), path.c_str()) != 0) {
-    int error = errno;
+  try {
+    if (close(std::exchange(descriptor, -1)) != 0)
+      failed("write");
+    if (beside != path)
+      movePath(beside, path);
+  } catch (const Error &) {
     unlink(beside.c_str());
-    errno = error;
-    failed("write");
+    throw;
   }
   if (syncs)
     syncFolder(std::filesystem::path(path).parent_path().string());
@@ -111,6 +114,61 @@ void partita::writeFile(const std::string &path, std::string_view text,
   NewFile file(path);
   file.write(text.data(), text.size());
   file.commit(syncs);
+}
+
+void partita::copyFile(const std::string &from, const std::string &to) {
+  MappedFile original(from);
+  // Some buckets refuse to overwrite an object, but not to replace it.
+  unlink(to.c_str());
+  NewFile copy(to, /*atOnce=*/true);
+  copy.write(original.data(), original.size());
+  copy.commit();
+}
+
+bool partita::isBucketLike(const std::string &folder) {
+  constexpr int kFuse = 0x65735546;
+  struct statfs system;
+  if (statfs(folder.c_str(), &system) == 0 && system.f_type == kFuse)
+    return true;
+  std::string from = joinPath(folder, ".trial-" + std::to_string(getpid())),
+              to = from + "-renamed";
+  if (mkdir(from.c_str(), S_IRWXU) != 0)
+    return false;
+  bool renames = rename(from.c_str(), to.c_str()) == 0;
+  rmdir((renames ? to : from).c_str());
+  return !renames;
+}
+
+static void copyTree(const std::filesystem::path &from,
+                     const std::filesystem::path &to) {
+  namespace fs = std::filesystem;
+  if (fs::is_symlink(from))
+    return fs::copy_symlink(from, to);
+  if (fs::is_directory(from)) {
+    makeFolder(to);
+    for (const fs::path &each : fs::directory_iterator(from))
+      copyTree(each, to / each.filename());
+    return;
+  }
+  copyFile(from, to);
+  std::error_code hasNoModes;
+  fs::permissions(to, fs::status(from).permissions(), hasNoModes);
+}
+
+void partita::movePath(const std::string &from, const std::string &to) {
+  if (rename(from.c_str(), to.c_str()) == 0)
+    return;
+  // gcsfuse answers EMFILE for a folder.
+  constexpr int kUnsupported[] = {ENOSYS, EOPNOTSUPP, EPERM, EXDEV, EMFILE};
+  if (std::count(std::begin(kUnsupported), std::end(kUnsupported), errno) == 0)
+    throw Error("cannot write '" + to + "': " + reason());
+  try {
+    copyTree(from, to);
+    std::filesystem::remove_all(from);
+  } catch (const std::filesystem::filesystem_error &error) {
+    throw Error("cannot move '" + from + "' to '" + to +
+                "': " + error.code().message());
+  }
 }
 
 void partita::syncFile(const std::string &path) {

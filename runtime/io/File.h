@@ -8,7 +8,7 @@
 //
 // Files are read through a mapping, so that only the bytes in use take
 // memory, and written beside their final place and renamed, so that a reader
-// never sees half a file.
+// never sees half a file. On a mounted bucket, a copy stands in for the rename.
 //
 //===----------------------------------------------------------------------===//
 
@@ -49,7 +49,8 @@ private:
 /// All functions throw `Error` naming the file and the system's reason.
 class NewFile {
 public:
-  explicit NewFile(std::string path);
+  /// In a folder that nobody reads yet, the file may have its name `atOnce`.
+  explicit NewFile(std::string path, bool atOnce = false);
   NewFile(const NewFile &) = delete;
   NewFile &operator=(const NewFile &) = delete;
   ~NewFile();
@@ -70,6 +71,17 @@ private:
 /// Writes a NewFile at once.
 void writeFile(const std::string &path, std::string_view text,
                bool syncs = true);
+
+/// Renames a file or a folder. Where the file system cannot, this copies it and
+/// removes the original, so that a kill may leave the copy incomplete.
+void movePath(const std::string &from, const std::string &to);
+
+/// Returns true if a folder may be a mounted bucket, where a rename is missing,
+/// or is a slow copy that others see half done.
+bool isBucketLike(const std::string &folder);
+
+/// Copies a file from its start to its end, which is all that buckets allow.
+void copyFile(const std::string &from, const std::string &to);
 
 /// Brings the bytes of a file to the disk.
 void syncFile(const std::string &path);

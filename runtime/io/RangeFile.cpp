@@ -92,8 +92,7 @@ void RangeFile::close() {
 void RangeFile::commit(bool syncs) {
   if (syncs)
     syncFile(draft);
-  if (rename(draft.c_str(), path.c_str()) != 0)
-    throw rangeFileError("write", path);
+  movePath(draft, path);
   draft = path;
   if (syncs)
     syncFolder(std::filesystem::path(path).parent_path().string());

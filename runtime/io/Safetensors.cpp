@@ -63,10 +63,10 @@ void SafetensorsWriter::announce(const std::string &name, DType type,
   announced += elementsOf(dims) * sizeOf(type);
 }
 
-void SafetensorsWriter::begin(const std::string &target) {
+void SafetensorsWriter::begin(const std::string &target, bool atOnce) {
   path = target;
   std::string text = header();
-  file = std::make_unique<NewFile>(path);
+  file = std::make_unique<NewFile>(path, atOnce);
   file->write(text.data(), text.size());
 }
 

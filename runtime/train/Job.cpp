@@ -36,8 +36,7 @@ void Job::openInputs(const std::string &serverName,
   threads = options.threads ? options.threads
                             : threadsPerRank(ranksOnMachine,
                                              oneProcess ? ranksOnMachine : 1);
-  bool hasIdleCores = ranksOnMachine * threads <
-                      static_cast<int>(std::thread::hardware_concurrency());
+  bool hasIdleCores = ranksOnMachine * threads < usableCores();
   // Without that thread, a stage's messages would leave only when it waits.
   overlaps =
       options.commThread.value_or(ranksOnMachine != program.ranks() ||

@@ -14,7 +14,11 @@
 
 #include <nlohmann/json.hpp>
 
+#include <filesystem>
+#include <random>
+
 using namespace partita;
+namespace fs = std::filesystem;
 
 void partita::checkOutput(const char *option, const std::string &path,
                           bool isDirectory) {
@@ -25,8 +29,13 @@ void partita::checkOutput(const char *option, const std::string &path,
       makeFolder(path);
     else if (isFolder(path))
       throw Error("'" + path + "' is a directory, expected a file");
-    NewFile trial(isDirectory ? joinPath(path, kParametersFile) : path);
-    trial.write("", 1);
+    NewFile(isDirectory ? joinPath(path, kParametersFile) : path).write("", 1);
+    // This takes all steps of a real write, under a name that replaces nothing.
+    std::string trial =
+        joinPath(isDirectory ? path : fs::path(path).parent_path().string(),
+                 ".trial-" + std::to_string(std::random_device()()));
+    writeFile(trial, "\n", /*syncs=*/false);
+    std::remove(trial.c_str());
   } catch (const Error &error) {
     throw Error(std::string(option) + ": " + error.what() +
                 "; give a path that can be written");

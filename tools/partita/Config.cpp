@@ -147,8 +147,8 @@ std::string resolve(StringRef path, StringRef configFile) {
   }
   resolved = llvm::sys::path::parent_path(configFile);
   if (path == "-" || llvm::sys::path::is_absolute(path) || resolved.empty() ||
-      resolved == "/dev" || resolved.ends_with("/fd") ||
-      !llvm::sys::fs::is_regular_file(configFile))
+      CommandLine::isUrl(path.str()) || resolved == "/dev" ||
+      resolved.ends_with("/fd") || !llvm::sys::fs::is_regular_file(configFile))
     return path.str();
   llvm::sys::path::append(resolved, path);
   llvm::sys::path::remove_dots(resolved);

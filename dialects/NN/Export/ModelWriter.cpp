@@ -94,8 +94,14 @@ public:
       stream->clear_error();
       return fail("cannot write '" + path + "': " + message);
     }
-    if (std::error_code error = sys::fs::rename(temporary, path))
-      return fail("cannot write '" + path + "': " + error.message());
+    if (sys::fs::rename(temporary, path)) {
+      // A mounted bucket may rename and overwrite nothing. The destructor
+      // removes the draft.
+      (void)sys::fs::remove(path);
+      std::error_code error = sys::fs::copy_file(temporary, path);
+      return error ? fail("cannot write '" + path + "': " + error.message())
+                   : Error::success();
+    }
     temporary.clear();
     return Error::success();
   }

@@ -8,6 +8,7 @@
 #include "tools/lib/Frontend/ThisHost.h"
 #include "partita/host.h"
 #include "passes/Analysis/Calibration/Calibration.h"
+#include "runtime/base/HostShare.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FileSystem.h"
@@ -15,7 +16,6 @@
 #include "llvm/Support/MemoryBuffer.h"
 #include "llvm/Support/Threading.h"
 #include <ctime>
-#include <thread>
 
 using llvm::StringRef;
 
@@ -35,6 +35,7 @@ std::string machineFileOfThisHost() {
   double gigahertz = std::atof(cpu("cpu MHz").c_str()) / 1e3;
   double memory =
       1024 * std::atof(procValue("/proc/meminfo", "MemTotal").c_str());
+  memory = std::min(memory, double(memoryLimit().bytes));
   if (gigahertz <= 0 || memory <= 0)
     return "";
   auto has = [flags = cpu("flags")](StringRef flag) {
@@ -43,7 +44,8 @@ std::string machineFileOfThisHost() {
   int lanes = has("avx512f") ? 16 : has("avx2") ? 8 : 4;
   int cores = llvm::get_physical_cores();
   if (cores < 1)
-    cores = int(std::max(1u, std::thread::hardware_concurrency()));
+    cores = usableCores();
+  cores = std::min(cores, cpuQuota().value_or(cores));
   // What cores of desktops and servers have had since about 2013.
   constexpr int kUnits = 2;
   constexpr char kFile[] = R"(# {0}

@@ -66,6 +66,36 @@ TEST(Launch, SrunNeedsAPlugin) {
             "torchrun 1/2 apart");
 }
 
+TEST(Launch, CopiesKnowTheirFirstHost) {
+  auto firstHost = [](std::initializer_list<const char *> entries) {
+    Environment environment(entries);
+    return detectLaunch().value_or(Launch()).firstHost;
+  };
+  using Names = std::vector<std::string>;
+  EXPECT_EQ(firstHost({"SLURM_STEP_NUM_TASKS=4",
+                       "SLURM_STEP_NODELIST=r[1-2]n[07,15-16].ib,other"}),
+            Names{"r1n07.ib"});
+  EXPECT_EQ(firstHost({"SLURM_STEP_NUM_TASKS=2", "SLURM_STEP_NODELIST=a,b[1-2]",
+                       "MASTER_ADDR=10.0.0.1"}),
+            (Names{"a", "10.0.0.1"}));
+  EXPECT_EQ(firstHost({"RANK=1", "WORLD_SIZE=2", "MASTER_ADDR=pod"}),
+            Names{"pod"});
+  EXPECT_EQ(
+      firstHost({"PET_NODE_RANK=1", "PET_NNODES=2", "PET_MASTER_ADDR=pod"}),
+      Names{"pod"});
+}
+
+TEST(Launch, TheInnermostLauncherCounts) {
+  EXPECT_EQ(found({"SLURM_STEP_NUM_TASKS=2", "SLURM_PROCID=1",
+                   "TORCHELASTIC_RUN_ID=none", "WORLD_SIZE=8", "RANK=5"}),
+            "torchrun 5/8 apart");
+  // A batch script has exported these for all tasks alike.
+  EXPECT_EQ(found({"SLURM_STEP_NUM_TASKS=2", "SLURM_PROCID=1", "MASTER_ADDR=a",
+                   "WORLD_SIZE=2", "RANK=0"}),
+            "srun 1/2 apart");
+  EXPECT_EQ(found({"SLURM_STEP_NUM_TASKS=2", "PARTITA_COPIES=off"}), "alone");
+}
+
 TEST(Launch, MpirunCountsInsideASlurmJob) {
   EXPECT_EQ(found({"SLURM_STEP_NUM_TASKS=2", "PMIX_RANK=5",
                    "OMPI_COMM_WORLD_RANK=5", "OMPI_COMM_WORLD_SIZE=8"}),
@@ -94,6 +124,26 @@ TEST(Launch, RanksDivideTheCoresOfTheirTask) {
   }
   Environment small({"SLURM_CPUS_PER_TASK=1"});
   EXPECT_EQ(threadsPerRank(1), 1);
+}
+
+TEST(HostShare, CoresOfTheTightestQuota) {
+  std::string root = testing::TempDir() + "quotas" + std::to_string(getpid());
+  auto write = [&](const std::string &path, const char *text) {
+    std::filesystem::path file = root + path;
+    std::filesystem::create_directories(file.parent_path());
+    std::ofstream(file) << text;
+  };
+  write("/proc/self/cgroup",
+        "3:cpuset:/other\n2:cpu,cpuacct:/pod\n0::/pod/task\n");
+  write("/sys/fs/cgroup/pod/task/cpu.max", "max 100000\n");
+  write("/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
+  EXPECT_EQ(cpuQuota(root), std::nullopt);
+  write("/sys/fs/cgroup/pod/cpu.max", "350000 100000\n");
+  EXPECT_EQ(cpuQuota(root), 3);
+  write("/sys/fs/cgroup/cpu/pod/cpu.cfs_quota_us", "50000\n");
+  write("/sys/fs/cgroup/cpu/pod/cpu.cfs_period_us", "100000\n");
+  EXPECT_EQ(cpuQuota(root), 1);
+  std::filesystem::remove_all(root);
 }
 
 /// Slurm limits the job, and its tasks lie in groups below that.
