@@ -2,7 +2,7 @@
 foreach(tool IN ITEMS
     check lib partita partita-opt partita-translate partita-lsp-server
     channels-bench kernels-bench partita-measure partita-probe partita-gpus
-    partita-loopback partita-relay)
+    partita-loopback partita-relay partita-rsh)
   partita_add_room(${tool})
 endforeach()
 partita_add_room(benchmarks/recorder)
@@ -14,7 +14,7 @@ add_custom_target(partita-commit COMMAND "${CMAKE_COMMAND}"
 install(FILES "${commitFile}" DESTINATION share/partita)
 
 add_dependencies(partita partita-commit partita-probe partita-gpus
-  partita-loopback partita-relay)
+  partita-loopback partita-relay partita-rsh)
 
 # What training on this machine needs, without and with a GPU. The compiler
 # brings the runtime and the one level of CPU kernels that suits this machine.

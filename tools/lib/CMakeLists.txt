@@ -1,5 +1,6 @@
 add_subdirectory(Frontend)
 add_subdirectory(Launch)
+add_subdirectory(Copies)
 add_subdirectory(Doctor)
 add_subdirectory(Profile)
 add_subdirectory(Report)

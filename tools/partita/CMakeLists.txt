@@ -11,6 +11,7 @@ partita_add_tool(partita
   FrozenReport.cpp
   GpuTarget.cpp
   HostOptions.cpp
+  Join.cpp
   Machines.cpp
   ModelCommand.cpp
   OptionsJson.cpp
@@ -21,9 +22,10 @@ partita_add_tool(partita
   Results.cpp
   Simulate.cpp
   SlowPaths.cpp
+  Status.cpp
   Train.cpp
   UnfusedLayers.cpp
   partita.cpp
   LINK PartitaFrontend PartitaSweep PartitaCompare PartitaPublished
     PartitaCertificate PartitaCodegenProgram PartitaCheck PartitaRuntimeBase
-    PartitaNNExport PartitaLaunch PartitaDoctor PartitaProfile)
+    PartitaNNExport PartitaLaunch PartitaCopies PartitaDoctor PartitaProfile)

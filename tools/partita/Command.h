@@ -24,6 +24,7 @@ int runCompletion(const Words &words);
 int runDoctor(const Words &words);
 int runExplain(const Words &words);
 int runExport(const Words &words);
+int runJoin(const Words &words);
 int runLint(const Words &words);
 int runMachines(const Words &words);
 int runPlan(const Words &words);
@@ -31,6 +32,8 @@ int runProfile(const Words &words);
 int runReport(const Words &words);
 int runReproduce(const Words &words);
 int runSimulate(const Words &words);
+int runStatus(const Words &words);
+int runStop(const Words &words);
 int runTrain(const Words &words);
 
 /// The command line of a subcommand. Its options point into it.

@@ -26,7 +26,8 @@ void addHostOptions(CommandLine &line, const std::string &help,
             "where the copies go on hosts (default: ~/.cache/partita/runs)",
             remote.directory);
   line.number("--host-timeout", "SECONDS",
-              "give up a host that is silent for this long (default 60)",
+              "give up a host that is silent for this long, or a scheduler's "
+              "copy that has not joined in five times as long (default 60)",
               remote.timeout, 2);
 }
 

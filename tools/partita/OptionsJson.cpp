@@ -7,6 +7,7 @@
 
 #include "OptionsJson.h"
 #include "Config.h"
+#include "Join.h"
 #include "dialects/NN/Optimizers/Optimizer.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "runtime/text/Quantity.h"
@@ -191,6 +192,11 @@ int printOptions(Command &line, const Words &words,
           json.object([&] { printOption(json, line, option, heading); });
       }
     });
+    if (std::optional<Launch> launch = findCopies())
+      json.attributeObject("copies", [&] {
+        json.attribute("rank", launch->rank);
+        json.attribute("size", launch->size);
+      });
     json.attributeArray("caller", [&] {
       for (const ConfigEntry &entry : line.callersEntries)
         json.object([&] { printCallersEntry(json, entry); });

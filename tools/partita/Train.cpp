@@ -9,9 +9,11 @@
 #include "Compile.h"
 #include "Config.h"
 #include "HostOptions.h"
+#include "Join.h"
 #include "OptionsJson.h"
 #include "Results.h"
 #include "dialects/NN/IR/AbsentValues.h"
+#include "tools/lib/Copies/Copies.h"
 #include "tools/lib/Launch/OpenChoices.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/FileSystem.h"
@@ -34,6 +36,8 @@ With --keep-best, these results are those of the best step.
 SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
 The same command then resumes, as does partita train --config RUN/config.yaml.
 partita export RUN writes the result so far, and --restart starts over.
+
+The copies that srun, torchrun or a Kubernetes job start become one run.
 
 partita train --print-options ... checks the options, and prints them as JSON.
 )";
@@ -184,6 +188,8 @@ std::string completeOptions(const Command &line, Compilation &compiler,
   training.pipeline = compiler.options.pipeline;
   training.build = compiler.build;
   training.wantsOnnx = !training.trainedModel.empty();
+  if (std::string unfit = copies::useJoinedHosts(training); !unfit.empty())
+    return unfit;
   std::string incomplete = training.complete(compiler.modelName());
   compiler.options.pipeline = training.pipeline;
   for (const std::string &error :
@@ -193,6 +199,40 @@ std::string completeOptions(const Command &line, Compilation &compiler,
   if (llvm::sys::fs::equivalent(line.operands[0], training.trainedModel))
     return "-o names the model itself, which a resumed run needs unchanged";
   return "";
+}
+
+int train(Command &line, Compilation &compiler, DriverTraining &training) {
+  if (std::string conflict = completeOptions(line, compiler, training);
+      !conflict.empty())
+    return line.usageError(conflict);
+
+  training.speeds = std::exchange(compiler.options.speeds, {});
+
+  frontend::Context context(/*showRemarks=*/compiler.build.verbose);
+  frontend::Model model =
+      readModel(context, line.operands[0], compiler.options);
+  if (model.module && training.resumesRolesByStorage(*model.module)) {
+    training.warn("the run goes on training all initializers and nothing else, "
+                  "as it began; --restart trains what layers use as weights");
+    compiler.options.import.findsWeightsByStorage = true;
+    model = readModel(context, line.operands[0], compiler.options);
+  }
+  if (!model.module)
+    return kFailure;
+  if (std::string absent = nn::describeAbsentValues(*model.module);
+      !absent.empty() && !training.programFlags.find("--weights"))
+    return fail(line.operands[0] + ": " + absent);
+  training.model = &model;
+  compiler.sampleLength = launch::meanSampleLength(training.programFlags);
+  constexpr int64_t kLargeModel = 500'000'000;
+  training.isLarge =
+      model.report.readsHubWeights &&
+      frontend::countParameters(*model.module).first > kLargeModel;
+  training.pipeline = compiler.options.pipeline;
+  int code = training.run(*model.module);
+  // A closed terminal must not change the exit code.
+  llvm::errs().clear_error();
+  return code;
 }
 
 } // namespace
@@ -225,37 +265,19 @@ int runTrain(const Words &words) {
     });
   if (std::optional<int> code = line.parse(words))
     return *code;
-  if (std::string conflict = completeOptions(line, compiler, training);
-      !conflict.empty())
-    return line.usageError(conflict);
-
-  training.speeds = std::exchange(compiler.options.speeds, {});
-
-  frontend::Context context(/*showRemarks=*/compiler.build.verbose);
-  frontend::Model model =
-      readModel(context, line.operands[0], compiler.options);
-  if (model.module && training.resumesRolesByStorage(*model.module)) {
-    training.warn("the run goes on training all initializers and nothing else, "
-                  "as it began; --restart trains what layers use as weights");
-    compiler.options.import.findsWeightsByStorage = true;
-    model = readModel(context, line.operands[0], compiler.options);
-  }
-  if (!model.module)
-    return kFailure;
-  if (std::string absent = nn::describeAbsentValues(*model.module);
-      !absent.empty() && !training.programFlags.find("--weights"))
-    return fail(line.operands[0] + ": " + absent);
-  training.model = &model;
-  compiler.sampleLength = launch::meanSampleLength(training.programFlags);
-  constexpr int64_t kLargeModel = 500'000'000;
-  training.isLarge =
-      model.report.readsHubWeights &&
-      frontend::countParameters(*model.module).first > kLargeModel;
-  training.pipeline = compiler.options.pipeline;
-  int code = training.run(*model.module);
-  // A closed terminal must not change the exit code.
-  llvm::errs().clear_error();
-  return code;
+  auto work = [&] { return train(line, compiler, training); };
+  std::optional<Launch> launch = findCopies();
+  if (launch && training.hosts.empty())
+    return runOnce(*launch, line, training.remote.timeout, work);
+  if (launch && launch->rank > 0)
+    return line.usageError(llvm::formatv(
+        "this is copy {0} of {1} that {2} has started, and each would start a "
+        "job on --hosts; leave that out, and the copies become one job",
+        launch->rank, launch->size, launch->launcher));
+  if (launch)
+    setenv(kCopiesVariable, "off", /*replace=*/1);
+  forgetScheduler();
+  return work();
 }
 
 } // namespace partita::driver

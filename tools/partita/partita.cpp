@@ -43,6 +43,11 @@ int main(int argc, char **argv) {
   line.subcommand("train",
                   "compile, train and export a model, resuming if possible",
                   runTrain);
+  line.subcommand("status", "say whether a run is training, and how far it is",
+                  runStatus);
+  line.subcommand("stop", "let a run save a checkpoint and stop", runStop);
+  line.subcommand("join", "run a command once for all copies of a scheduler",
+                  runJoin);
   line.subcommand("compile", "compile an ONNX model into a training program",
                   runCompile);
   line.subcommand("lint", "check whether a model can be trained", runLint);

@@ -5,6 +5,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Dependencies.cpp
   DetachedProcess.cpp
   DetectedMachine.cpp
+  EarlierJob.cpp
   Flags.cpp
   Gpus.cpp
   HostFacts.cpp
@@ -21,11 +22,13 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   ProgramCache.cpp
   Relay.cpp
   ReplicaSettings.cpp
+  RunControl.cpp
   RunDirectory.cpp
   RunMachine.cpp
   RunResult.cpp
   RunStart.cpp
   Shipping.cpp
+  Shortages.cpp
   SiteJobs.cpp
   SshMaster.cpp
   Staging.cpp

@@ -7,10 +7,12 @@
 
 #include "tools/lib/Launch/Cluster.h"
 #include "runtime/base/Clock.h"
+#include "runtime/base/HostShare.h"
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Datasets.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Shipping.h"
+#include "tools/lib/Launch/Shortages.h"
 #include "llvm/ADT/StringExtras.h"
 #include <filesystem>
 #include <unistd.h>
@@ -124,7 +126,11 @@ Member Cluster::logIn(const HostSlots &host) {
   try {
     member.connection =
         std::make_unique<Connection>(host.name, options, run, meanwhile);
+  } catch (const NoWorkingDirectory &) {
+    throw;
   } catch (const Error &error) {
+    if (options.areCopies)
+      throw;
     throw Error(error.what() + ("; '" + options.ssh) + " " + host.name +
                 " true' must work without a password, or leave the host out of "
                 "--hosts");
@@ -184,7 +190,9 @@ void Cluster::prepareStart(const HostSlots &host, const std::string &program,
     for (const char *prefix : kForwarded)
       if (llvm::StringRef(*variable).starts_with(prefix))
         script += " " + shellQuote(*variable);
-  script += std::string(" ") + kMemoryReportVariable + "=memory";
+  script += std::string(" ") + kMemoryReportVariable + "=memory " +
+            kHostCoresVariable + "=" +
+            std::to_string(memberOf(host).facts.cores);
   if (!connection.isLocal) {
     dependencies->addLibrariesOf(program);
     provide(memberOf(host));
@@ -262,13 +270,26 @@ void Cluster::tryMpi(const HostSlots &head, const HostSlots &host) {
       return;
     output = trial->output;
   }
-  throw Error(
-      "mpirun cannot start a process on host " + host.name +
-      (both.size() > 1
-           ? "; host " + head.name +
-                 " must accept its TCP connections on ports 1024 to 65535"
-           : "") +
-      (output.empty() ? "" : ":\n") + output);
+  std::string cause;
+  for (const HostSlots &each : both)
+    cause += findShortages(connectionTo(each), /*forGpus=*/false);
+  if (cause.empty() && both.size() > 1 && !areConnected(head, host))
+    cause = "; host " + head.name +
+            " must accept its TCP connections on ports 1024 to 65535";
+  throw Error("mpirun cannot start a process on host " + host.name + cause +
+              (output.empty() ? "" : ":\n") + output);
+}
+
+bool Cluster::areConnected(const HostSlots &head, const HostSlots &host) {
+  try {
+    // The first probe has tried the ports of the ranks, and not those of
+    // mpirun.
+    return probeNetwork({&memberOf(head), &memberOf(host)}, /*measures=*/false,
+                        /*takesAnyPort=*/true)
+        .separation.empty();
+  } catch (const Error &) {
+    return false;
+  }
 }
 
 void Cluster::waitOutOutage() {

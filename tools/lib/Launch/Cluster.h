@@ -39,6 +39,12 @@ public:
   Connection &connectionTo(const HostSlots &host) {
     return *memberOf(host).connection;
   }
+  std::vector<Connection *> connectionsTo(const HostList &some) {
+    std::vector<Connection *> all;
+    for (const HostSlots &host : some)
+      all.push_back(&connectionTo(host));
+    return all;
+  }
   const Network &network() const { return probed; }
   bool areOneSite(const HostList &some) const;
   /// Prices the links between `jobs` as relayed, and returns true if that makes
@@ -105,6 +111,7 @@ private:
   std::string chooseInterfaces(const HostSlots &host);
   /// Throws an `Error` unless one job can span both, which may be the same.
   void tryMpi(const HostSlots &head, const HostSlots &host);
+  bool areConnected(const HostSlots &head, const HostSlots &host);
   /// Returns the remaining hosts of a site, of which the first would run
   /// mpirun.
   HostList headFirst(size_t site);

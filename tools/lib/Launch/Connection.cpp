@@ -71,9 +71,10 @@ static std::string lastReply(llvm::StringRef output) {
 
 Connection::Connection(std::string host, const RemoteOptions &options,
                        const RunDirectory &run, std::function<void()> meanwhile)
-    : name(std::move(host)), isLocal(isThisHost(name)), directory("."),
-      options(options), sourceFile(run.scripts() + "/source"),
-      meanwhile(std::move(meanwhile)), ssh(isLocal ? "" : options.ssh, name),
+    : name(std::move(host)), isLocal(isThisHost(name)),
+      isCopy(options.areCopies), directory("."), options(options),
+      sourceFile(run.scripts() + "/source"), meanwhile(std::move(meanwhile)),
+      ssh(isLocal ? "" : options.ssh, name),
       heard(std::chrono::steady_clock::now()) {
   for (connect(); ssh.isConnecting(); sleepBriefly()) {
     this->meanwhile();
@@ -92,11 +93,17 @@ Connection::Connection(std::string host, const RemoteOptions &options,
           : root + "/" +
                 llvm::utohexstr(llvm::xxh3_64bits(ownHostName() + run.path())) +
                 "-" + name;
-  directory =
-      ask("mkdir -p -- " + own + " && CDPATH= cd -- " + own + " && pwd");
+  if (auto earlier = options.earlierDirectories.find(name);
+      earlier != options.earlierDirectories.end() && !isLocal)
+    own = shellQuote(earlier->second);
+  directory = ask("mkdir -p -- " + own + " 2>&1 && CDPATH= cd -- " + own +
+                  " 2>&1 && pwd; true");
   if (directory.empty())
     throw Error("host " + name + ": '" + options.ssh +
                 "' did not run a command there");
+  if (directory.front() != '/')
+    throw NoWorkingDirectory("host " + name + ": " + directory +
+                             "; make room, or give another --remote-dir");
   heard = std::chrono::steady_clock::now();
   numConnections = 1;
   attempts = 0;
@@ -109,22 +116,29 @@ Words Connection::shell(const std::string &script) const {
 
 Words Connection::login(const std::string &script, bool isShared) const {
   if (isLocal)
-    return {"sh", "-c", script};
+    return {"sh", "-c", (isCopy ? "trap '' TERM; " : "") + script};
   Words command = ssh.command(isShared);
-  command.insert(command.end(), {name, "sh -c " + shellQuote(script)});
+  command.insert(command.end(), {name, forAnyShell(script)});
   return command;
 }
 
 Words Connection::rsync(const std::string &remote, Words arguments) const {
   // The path goes to cd, because rsync would expand wildcards in it.
   std::string server =
-      "cd " + shellQuote(std::filesystem::path(directory) / remote) +
-      " && sh " + shellQuote(joinPath(directory, kRunner)) + " rsync";
+      "echo " + kReply + " && cd " +
+      shellQuote(std::filesystem::path(directory) / remote) + " && exec sh " +
+      shellQuote(joinPath(directory, kRunner)) + " rsync \"$@\"";
+  // rsync would take a login script's greeting for a part of its protocol.
+  std::string filter = "\"$@\" | while read -r line; do case $line in *" +
+                       kReply + ") exec cat;; esac; done";
   arguments.insert(arguments.begin(),
                    {requireTool("rsync", "rsync"), "--recursive", "--times",
                     "--omit-dir-times", "--copy-links", "--modify-window=-1",
-                    "--rsh=" + llvm::join(ssh.command(), " "),
-                    "--rsync-path=" + server});
+                    "--blocking-io",
+                    "--rsh=sh -c '" +
+                        (isCopy ? "trap \"\" TERM; " + filter : filter) +
+                        "' sh " + llvm::join(ssh.command(), " "),
+                    "--rsync-path=" + forAnyShell(server)});
   return arguments;
 }
 
@@ -257,6 +271,18 @@ static std::string forEachRank(const std::string &action) {
          action + "; done";
 }
 
+size_t Connection::signalRanks(int number) {
+  return askLines(forEachRank("&& kill -" + std::to_string(number) +
+                              " $pid && echo $pid"))
+      .size();
+}
+
+bool Connection::hasOpenFile(const std::string &pattern) {
+  return !askLines(forEachRank("&& ls -l /proc/$pid/fd") + " | grep -E " +
+                   shellQuote(pattern))
+              .empty();
+}
+
 void Connection::killRanks() {
   run(forEachRank("&& kill -9 $pid") + "; rm -f pids; " +
       DetachedProcess::killingAll());
@@ -274,8 +300,9 @@ void Connection::startHeartbeat() {
   // A container may come back with an empty disk.
   heartbeat.emplace(login("cd " + shellQuote(directory) +
                           " || cd /; while echo " + kReply + " " +
-                          kRemoteCheckpoints + "/step-* " + kRemoteCallbacks +
-                          "/request-* , " + ended + "; do sleep 0.5; done"),
+                          kRemoteCheckpoints + "/step-*/index.json " +
+                          kRemoteCallbacks + "/request-* , " + ended +
+                          "; do sleep 0.5; done"),
                     ProcessOptions{/*captures=*/true});
 }
 
@@ -288,6 +315,8 @@ bool Connection::listen() {
   if (!heartbeat && !ssh.isConnecting() && !ssh.failure())
     startHeartbeat();
   bool hasEnded = ssh.failure() || (heartbeat && heartbeat->poll());
+  // Unlike a host, a copy never comes back.
+  isLost |= isCopy && heartbeat && heartbeat->poll() == kCopyIsGone;
   std::string beat;
   if (heartbeat) {
     std::string &output = heartbeat->output;
@@ -318,7 +347,7 @@ bool Connection::isAlive() {
   };
   if (isLate())
     onTimeout();
-  isLost = isLate();
+  isLost |= isLate();
   return !isLost;
 }
 

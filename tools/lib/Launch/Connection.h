@@ -21,6 +21,11 @@ struct HostLost : Error {
   using Error::Error;
 };
 
+/// The login works, but the host cannot hold the run's files.
+struct NoWorkingDirectory : Error {
+  using Error::Error;
+};
+
 /// A host, reached by ssh and rsync unless it is this one. It sends heartbeats,
 /// so an operation may take any time and still ends if the host vanishes.
 /// Operations throw `Error`. They are repeated after a broken connection, so
@@ -75,11 +80,18 @@ public:
   /// Ranks append their process ids to the file "pids" in the working
   /// directory.
   bool hasEndedRank() const { return rankHasEnded; }
+  /// Sends them a signal, which may be 0, and returns how many there are.
+  size_t signalRanks(int number);
+  /// Returns true if one of them has a file open whose path matches a pattern
+  /// of grep.
+  bool hasOpenFile(const std::string &pattern);
   /// Kills them, and what is left of any DetachedProcess.
   void killRanks();
 
   const std::string name;
   const bool isLocal;
+  /// If set, a scheduler may send SIGTERM to each process on the host.
+  const bool isCopy;
   /// The working directory; absolute.
   std::string directory;
   /// Whether the inputs of the run have been put there.

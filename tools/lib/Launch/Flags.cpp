@@ -92,6 +92,13 @@ std::string checkProgramFlags(const Flags &flags, const std::string &target) {
   }
 }
 
+Flags withAbsolutePaths(Flags flags) {
+  for (Flag &flag : flags)
+    if (flag.isInput() || flag.isOutput())
+      flag.value = absolutePath(flag.value);
+  return flags;
+}
+
 void prepareOutputs(const Flags &flags) {
   Options options;
   Program program;

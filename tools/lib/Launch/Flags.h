@@ -53,6 +53,9 @@ void borrowProgramOptions(CommandLine &line, Flags &given, double defaultLr);
 /// The usage error that any program for `target` would report, or "".
 std::string checkProgramFlags(const Flags &flags, const std::string &target);
 
+/// Returns the flags with each path from the root.
+Flags withAbsolutePaths(Flags flags);
+
 /// Creates the output directories. Throws `Error` if one of the outputs cannot
 /// be written.
 void prepareOutputs(const Flags &flags);

@@ -21,20 +21,27 @@ constexpr char kDescribeHost[] = R"sh(
 exec 2>/dev/null
 echo cpu $(uname -m) $(grep -m1 -E '^(flags|Features)' /proc/cpuinfo)
 echo cores $(env -u OMP_NUM_THREADS -u OMP_THREAD_LIMIT nproc)
+echo cores $PARTITA_HOST_CORES
+echo devices $CUDA_VISIBLE_DEVICES
 echo kilohertz $(cat /sys/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq)
 echo megahertz $(grep -m1 '^cpu MHz' /proc/cpuinfo | cut -d: -f2)
 echo kibibytes $(grep '^MemTotal' /proc/meminfo | tr -cd 0-9)
 echo available $(grep '^MemAvailable' /proc/meminfo | tr -cd 0-9)
-limits() {
+groups() {
   group=$(sed -n "s/^$1://p" /proc/self/cgroup)/
-  while [ -n "$group" ]; do
-    group=${group%/*}; at=/sys/fs/cgroup$2$group
+  while [ -n "$group" ]; do group=${group%/*}; echo "/sys/fs/cgroup$2$group"; done
+}
+limits() {
+  groups "$1" "$2" | while read -r at; do
     echo limit $(cat "$at/$3" "$at/$4") \
       $(sed -n "s/^$5\(in\)\{0,1\}active_file //p" "$at/memory.stat")
   done
 }
 limits 0: '' memory.max memory.current ''
 limits '[0-9]*:memory' /memory memory.limit_in_bytes memory.usage_in_bytes total_
+{ groups 0:; groups '[0-9]*:cpu\(,cpuacct\)\{0,1\}' /cpu; } | while read -r at; do
+  echo quota $(cat "$at/cpu.max" "$at/cpu.cfs_quota_us" "$at/cpu.cfs_period_us")
+done
 set -- $(df -Pk . | tail -n 1); echo disk $4
 set -- $SSH_CONNECTION; echo login $3
 getconf GNU_LIBC_VERSION
@@ -68,7 +75,17 @@ HostFacts readFacts(const Words &lines) {
   constexpr double kUsualGigahertz = 3;
   HostFacts host;
   host.cpu = valueOf("cpu");
-  host.cores = std::max<int64_t>(std::llround(numberOf(valueOf("cores"))), 1);
+  double cores = numberOf(valueOf("cores"));
+  for (StringRef reserved : values["cores"])
+    if (numberOf(reserved) > 0)
+      cores = std::min(cores, numberOf(reserved));
+  for (StringRef line : values["quota"])
+    if (double time = numberOf(line.split(' ').first),
+        period = numberOf(line.split(' ').second.split(' ').first);
+        time > 0 && period > 0)
+      cores = std::min(cores, time / period);
+  host.cores = std::max<int64_t>(int64_t(cores), 1);
+  host.visibleGpus = valueOf("devices");
   for (double gigahertz :
        {kUsualGigahertz, numberOf(valueOf("megahertz")) / 1e3,
         numberOf(valueOf("kilohertz")) / 1e6})
@@ -139,12 +156,12 @@ HostFacts HostFacts::of(Connection &host, bool asksGpus) {
 }
 
 HostFacts HostFacts::ofThisHost(bool asksGpus) {
-  Process shell(Words{"sh", "-c",
-                      kDescribeHost + (asksGpus ? gpuScript(gpuHelper()) : "")},
-                {/*captures=*/true});
-  shell.wait(throwIfInterrupted);
-  auto lines = llvm::split(shell.output, '\n');
-  return readFacts(Words(lines.begin(), lines.end()));
+  return readFacts(
+      linesOf(kDescribeHost + (asksGpus ? gpuScript(gpuHelper()) : "")));
+}
+
+int64_t HostFacts::countGpusOfThisHost() {
+  return int64_t(readFacts(linesOf(gpuScript("false"))).gpus.size());
 }
 
 Words HostFacts::describe() const {

@@ -25,6 +25,8 @@ struct HostFacts {
   double availableBytes = 0;
   /// These are the GPUs that a program on the host sees, in CUDA's order.
   std::vector<Gpu> gpus;
+  /// This is the host's CUDA_VISIBLE_DEVICES, or "".
+  std::string visibleGpus;
   /// This is empty where none is installed.
   std::string driver;
   /// The newest major version of CUDA that the driver runs, or 0 if unknown.
@@ -42,6 +44,8 @@ struct HostFacts {
 
   static HostFacts of(Connection &host, bool asksGpus);
   static HostFacts ofThisHost(bool asksGpus);
+  /// This asks only nvidia-smi, and so is quick and leaves the GPUs alone.
+  static int64_t countGpusOfThisHost();
 
   /// Returns a line on the host, and one on each GPU.
   Words describe() const;

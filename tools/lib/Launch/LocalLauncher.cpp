@@ -9,6 +9,7 @@
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/OpenMpi.h"
+#include "tools/lib/Launch/Shortages.h"
 #include <filesystem>
 #include <fstream>
 
@@ -47,6 +48,7 @@ public:
              Flags flags) override {
     // Whatever a host still holds of this run becomes stale.
     std::filesystem::remove(directory.mirrorMark());
+    std::filesystem::remove(RunDirectory::jobRecordOf(directory.path()));
     std::string report = directory.path() + "/.partita/memory";
     std::filesystem::remove(report);
     Words command = {"env", kMemoryReportVariable + ("=" + report)};
@@ -72,6 +74,9 @@ public:
     std::ifstream lines(report);
     for (std::string line; std::getline(lines, line);)
       ending.memoryReports.push_back(line);
+    if (ending.exitCode != kSuccess && !SignalWatch::pending())
+      ending.shortages =
+          findShortagesHere(directory, training.pipeline.forGpus);
     return ending;
   }
 
@@ -103,7 +108,8 @@ private:
     Process probe(command, {/*captures=*/true});
     if (probe.waitAtMost(kMostSeconds, throwIfInterrupted) != 0)
       return "mpirun cannot start the program; it says: " +
-             llvm::StringRef(probe.output).trim().str();
+             llvm::StringRef(probe.output).trim().str() +
+             findShortagesHere(directory, training.pipeline.forGpus);
     if (!llvm::StringRef(probe.output).contains("Open MPI"))
       return "Partita was built without Open MPI; install it (Debian: "
              "libopenmpi-dev) and build again";

@@ -19,7 +19,8 @@ namespace partita::launch {
 namespace fs = std::filesystem;
 
 Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
-    : host(host), checkpoints(flags.find("--checkpoint").value_or("")),
+    : host(host), run(run),
+      checkpoints(flags.find("--checkpoint").value_or("")),
       callbacks(flags.find("--callback-dir").value_or("")),
       mark(run.mirrorMark()) {
   std::string hint;
@@ -96,12 +97,22 @@ void Mirror::finish() {
   fs::remove(mark);
 }
 
+std::string Mirror::identity() const {
+  // The run directory may have moved when the mark is read.
+  return host.name + '\n' +
+         checkpoints.substr(run.contains(checkpoints) ? run.path().size() + 1
+                                                      : 0);
+}
+
 bool Mirror::isUnfinished() const {
-  return fileExists(mark) && MappedFile(mark).text() == identity();
+  // Up to version 0.3.0, the path was always absolute.
+  return fileExists(mark) &&
+         llvm::is_contained({identity(), host.name + '\n' + checkpoints},
+                            MappedFile(mark).text());
 }
 
 static Words filtersOf(const std::string &remote) {
-  Words filters = {"--exclude=*.new-[0-9]*"};
+  Words filters = {"--exclude=*.new-[0-9]*", "--exclude=.trial-[0-9]*"};
   // Two epochs may end within a second, and their files have equal sizes.
   if (remote == kRemoteCallbacks)
     llvm::append_values(filters, "--exclude=request-*", "--exclude=reply-*",
@@ -109,24 +120,64 @@ static Words filtersOf(const std::string &remote) {
   return filters;
 }
 
+/// Keeps the whole checkpoints in "outgoing", since rank 0 goes on to remove
+/// old ones. Where there are no hard links, it copies those that are not
+/// `known`.
+static constexpr char kHoldCheckpoints[] = R"sh(
+set -e; rm -rf outgoing; mkdir outgoing
+is_whole() { [ -s $each/index.json ] && [ ! -e $each/.incomplete ]; }
+for each in $checkpoints/step-*[0-9]; do
+  is_whole || continue
+  name=${each##*/}
+  cp -al $each outgoing 2>/dev/null || {
+    rm -rf outgoing/$name; mkdir outgoing/$name
+    case $known in *$name*) ;; *) cp --preserve=timestamps $each/* outgoing/$name ;; esac
+  } || ! is_whole || exit
+  is_whole || rm -rf outgoing/$name
+done
+)sh";
+
+void Mirror::pull(const Output &output) {
+  if (!isBucketLike(output.local))
+    return host.pull(output.remote, output.local, filtersOf(output.remote));
+  // rsync renames each file that it has received.
+  std::string staging = run.scripts() + "/staging";
+  Words filters = filtersOf(output.remote);
+  filters.push_back("--compare-dest=" + output.local);
+  fs::remove_all(staging);
+  host.pull(output.remote, staging, filters);
+  for (const fs::path &file : fs::recursive_directory_iterator(staging))
+    if (fs::path to = output.local / file.lexically_relative(staging);
+        isFolder(file))
+      makeFolder(to);
+    else
+      copyFile(file, to);
+  fs::remove_all(staging);
+}
+
 void Mirror::fetch() {
-  // Hard links keep the files while rank 0 goes on to remove old checkpoints.
-  std::string script =
-      "set -e; rm -rf outgoing; mkdir outgoing; for each in " +
-      std::string(kRemoteCheckpoints) +
-      "/step-*[0-9]; do cp -al $each outgoing && test -d $each || { test ! -d "
-      "$each "
-      "|| exit; rm -rf outgoing/${each##*/}; }; done; mkdir -p";
+  if (!store)
+    store.emplace(checkpoints, /*keep=*/0);
+  std::string known;
+  for (const fs::path each : listCheckpoints(checkpoints))
+    known += each.filename();
+  std::string script = "known=" + known + " checkpoints=" + kRemoteCheckpoints +
+                       kHoldCheckpoints + "mkdir -p";
   for (const Output &output : outputs)
     script += " " + output.remote;
   host.run(script);
-  std::string incoming = checkpoints + "/.incoming";
+  std::string incoming =
+      (isBucketLike(checkpoints) ? run.scripts() : checkpoints) + "/.incoming";
   fs::remove_all(incoming);
-  host.pull("outgoing", incoming, {"--compare-dest=" + checkpoints});
+  Words filters = {"--compare-dest=" + checkpoints};
+  // A bucket keeps no times, by which rsync would know the files that are here.
+  if (isBucketLike(checkpoints))
+    filters.emplace_back("--size-only");
+  host.pull("outgoing", incoming, filters);
   // In this order, the metrics here always reach the newest checkpoint.
   for (const Output &output : outputs)
     if (output.remote != kRemoteCheckpoints)
-      host.pull(output.remote, output.local, filtersOf(output.remote));
+      pull(output);
   publishCheckpoints(incoming);
   fs::remove_all(incoming);
 }
@@ -134,21 +185,23 @@ void Mirror::fetch() {
 /// `incoming` has a directory for each checkpoint of the host, with those files
 /// that are new or differ.
 void Mirror::publishCheckpoints(const std::string &incoming) const {
-  Words kept;
-  for (const fs::path from : listCheckpoints(incoming)) {
+  std::vector<fs::path> arrived(fs::directory_iterator(incoming), {});
+  llvm::sort(arrived, std::greater<>());
+  Words kept, present = listCheckpoints(checkpoints);
+  for (const fs::path &from : arrived) {
     fs::path to = kept.emplace_back(checkpoints / from.filename());
-    if (!fileExists(to))
-      fs::rename(from, to);
+    if (!llvm::is_contained(present, to) && store)
+      store->adopt(from, from.filename());
     else
-      for (const auto &file : fs::directory_iterator(from))
-        fs::rename(file, to / file.path().filename());
+      for (const fs::path &file : fs::directory_iterator(from))
+        movePath(file, to / file.filename());
   }
   syncFolder(checkpoints);
   auto count = int64_t(kept.size());
   for (const std::string &old : listCheckpoints(checkpoints))
-    if (!kept.empty() && !llvm::is_contained(kept, old) &&
+    if (store && !kept.empty() && !llvm::is_contained(kept, old) &&
         (old > kept.back() || (keep > 0 && ++count > keep)))
-      fs::rename(old, incoming / fs::path(old).filename());
+      store->discard(old);
 }
 
 } // namespace partita::launch

@@ -45,10 +45,12 @@ private:
   void fetch();
   /// Sends rank 0 what the run's caller has answered.
   void sendReplies();
+  void pull(const Output &output);
   void publishCheckpoints(const std::string &incoming) const;
-  std::string identity() const { return host.name + '\n' + checkpoints; }
+  std::string identity() const;
 
   Connection &host;
+  const RunDirectory &run;
   /// Locks the checkpoint directory here, as rank 0 would.
   std::optional<CheckpointStore> store;
   std::vector<Output> outputs;

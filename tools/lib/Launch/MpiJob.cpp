@@ -36,15 +36,40 @@ static const Member &headOf(llvm::ArrayRef<MpiJob::Part> parts) {
   return *parts.front().host;
 }
 
-/// Returns a command that waits for SIGTERM, and passes it on by a new login.
+/// A scheduler sends SIGTERM to all processes of a job. mpirun and its daemons
+/// would then kill the ranks within two seconds, however long a save takes.
+static std::string execOn(const Connection &host) {
+  return host.isCopy
+             ? "exec \"$" + std::string(kRshVariable) + "\" --block-sigterm "
+             : "exec ";
+}
+
+static int abortSignalOf(const Connection &host) {
+  return host.isCopy ? SIGHUP : SIGTERM;
+}
+
+/// Returns a command that waits for SIGHUP, and then aborts by a new login.
 static Words guardOf(const DetachedProcess &process) {
   Words command = {"sh", "-c",
-                   "trap 'kill $!; exec \"$@\" >/dev/null 2>&1' TERM; sleep "
-                   "999999999 & wait",
+                   "trap '' TERM; trap 'kill -9 $!; exec \"$@\" >/dev/null "
+                   "2>&1' HUP; sleep 999999999 & wait",
                    "sh"};
-  llvm::append_range(command, process.host.login(process.signalling(SIGTERM),
-                                                 /*isShared=*/false));
+  llvm::append_range(
+      command,
+      process.host.login(process.signalling(abortSignalOf(process.host)),
+                         /*isShared=*/false));
   return command;
+}
+
+/// These settings, as of MPI Operator, are for an mpirun that logs in by
+/// itself.
+static bool isAboutLogins(StringRef variable) {
+  StringRef name = variable.split('=').first.split("_MCA_").second;
+  return name.starts_with("plm") || name.starts_with("ras") ||
+         name.ends_with("default_hostfile") ||
+         name.ends_with("default_dash_host") ||
+         name.ends_with("set_default_slots") ||
+         name.ends_with("keep_fqdn_hostnames");
 }
 
 MpiJob::MpiJob(const OpenMpi &mpi, std::vector<Part> given,
@@ -52,14 +77,16 @@ MpiJob::MpiJob(const OpenMpi &mpi, std::vector<Part> given,
     : mpi(mpi), parts(std::move(given)), head(headOf(parts)),
       captures(options.captures),
       mpirun(*head.connection, scriptOfHead(), options.inherited),
-      guard(guardOf(mpirun), {/*captures=*/true, SIGTERM}) {}
+      guard(guardOf(mpirun), {/*captures=*/true, SIGHUP}) {}
 
 MpiJob::~MpiJob() {
   if (isOver)
     return;
-  guard.signal(SIGTERM);
+  guard.signal(SIGHUP);
   guard.waitAtMost(kSecondsToEnd, [] {});
 }
+
+void MpiJob::abort() { signal(abortSignalOf(mpirun.host)); }
 
 Words MpiJob::networkOptions(const Member &host) const {
   if (std::getenv("OMPI_MCA_oob_tcp_if_include") ||
@@ -81,7 +108,9 @@ std::string MpiJob::scriptOfHead() const {
   const Connection &host = *head.connection;
   Words command = {"env"};
   for (char **each = environ; *each; ++each)
-    if (StringRef(*each).split('=').first.contains("_MCA_"))
+    if (StringRef name = StringRef(*each).split('=').first; isAboutLogins(name))
+      command.insert(command.begin() + 1, {"-u", name.str()});
+    else if (name.contains("_MCA_"))
       command.emplace_back(*each);
   // This is how the mpirun of Open MPI 5 makes prterun read its options.
   command.emplace_back("PRTE_MCA_schizo_proxy=ompi");
@@ -99,6 +128,9 @@ std::string MpiJob::scriptOfHead() const {
   auto set = [&](OpenMpi::Parameter parameter, const std::string &value) {
     llvm::append_range(command, mpi.option(parameter, value));
   };
+  // Inside an allocation, mpirun would take the scheduler's hosts and launcher.
+  set(OpenMpi::allocations, "^gridengine,lsf,pbs,slurm,tm");
+  set(OpenMpi::launcher, mpi.hasPrrte ? "ssh" : "rsh");
   // mpirun splits the login command at spaces, so it gets a relative path.
   set(OpenMpi::loginCommand, "sh ./login");
   set(OpenMpi::daemonCommand, kDaemon);
@@ -116,7 +148,7 @@ std::string MpiJob::scriptOfHead() const {
   }
   command.pop_back();
   return "printf %s " + shellQuote("printf '%s\\n' \"$*\" >>requests") +
-         " >login; exec " + quoteAll(command);
+         " >login; " + execOn(host) + quoteAll(command);
 }
 
 /// Drops what mpirun puts around the daemon's command, which assumes the same
@@ -134,9 +166,10 @@ void MpiJob::startDaemon(StringRef request) {
     // The daemon of Open MPI 5 forks unless it is told not to.
     if (mpi.hasPrrte)
       own.emplace_back("--leave-session-attached");
-    daemons.emplace_back(host, ("exec " + quoteAll(toolOn(host, mpi.daemon)) +
-                                " " + before + after + " " + quoteAll(own))
-                                   .str());
+    daemons.emplace_back(host,
+                         (execOn(host) + quoteAll(toolOn(host, mpi.daemon)) +
+                          " " + before + after + " " + quoteAll(own))
+                             .str());
   }
 }
 

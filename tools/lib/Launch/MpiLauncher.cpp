@@ -15,10 +15,12 @@
 #include "runtime/checkpoint/Rescue.h"
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Cluster.h"
+#include "tools/lib/Launch/EarlierJob.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Libraries.h"
 #include "tools/lib/Launch/Mirror.h"
 #include "tools/lib/Launch/ReplicaSettings.h"
+#include "tools/lib/Launch/Shortages.h"
 #include "tools/lib/Launch/SiteJobs.h"
 #include "tools/lib/Launch/Staging.h"
 #include "llvm/ADT/ScopeExit.h"
@@ -34,10 +36,10 @@ namespace {
 
 /// The variable that hides all GPUs but `taken`, which count those that are
 /// visible now.
-std::string visibleDevices(llvm::ArrayRef<int64_t> taken, bool isLocal) {
+std::string visibleDevices(llvm::ArrayRef<int64_t> taken,
+                           const HostFacts &host) {
   llvm::SmallVector<llvm::StringRef> visible;
-  if (const char *given = std::getenv("CUDA_VISIBLE_DEVICES"); given && isLocal)
-    llvm::StringRef(given).split(visible, ',');
+  llvm::SplitString(host.visibleGpus, visible, ", ");
   std::string list;
   for (int64_t device : taken)
     list += (list.empty() ? "" : ",") + (size_t(device) < visible.size()
@@ -46,11 +48,15 @@ std::string visibleDevices(llvm::ArrayRef<int64_t> taken, bool isLocal) {
   return "CUDA_VISIBLE_DEVICES=" + list;
 }
 
-Flags withAbsolutePaths(Flags flags) {
-  for (Flag &flag : flags)
-    if (flag.isInput() || flag.isOutput())
-      flag.value = absolutePath(flag.value);
-  return flags;
+/// A run keeps its working directories if it has moved, or if the launcher's
+/// host has a new name.
+RemoteOptions remoteOptionsOf(const Training &training,
+                              const RunDirectory &run) {
+  RemoteOptions options = training.remote;
+  if (std::optional<JobRecord> record = JobRecord::read(run.path());
+      record && record->remoteDirectory == options.directory)
+    options.earlierDirectories = record->directories;
+  return options;
 }
 
 const HostSlots &hostOfRankZero(const HostList &placement) {
@@ -99,9 +105,15 @@ private:
   Words gpuVariablesOf(const HostSlots &host);
   int supervise(const HostList &placement, std::optional<Mirror> &mirror);
   void meanwhile();
+  /// Notes where the job runs, and whether it may still do so.
+  void record(const HostList &placement, const Flags &flags, bool isOpen);
+  /// Ends what is left of a job that has failed, and looks for the cause.
+  void cleanUpAfter(Ending &ending);
+  void warnOfCheckpointsElsewhere();
 
   const Training &training;
   const RunDirectory &directory;
+  const RemoteOptions remote;
   std::unique_ptr<SiteJobs> job;
   /// These are the hosts of each job of the last start, and what they have
   /// saved.
@@ -119,24 +131,70 @@ private:
 
 MpiLauncher::MpiLauncher(const Training &training, const RunDirectory &run)
     : training(training), directory(run),
+      remote(remoteOptionsOf(training, run)),
       cluster(
-          training.hosts, training.remote, run, training.pipeline.forGpus,
+          training.hosts, remote, run, training.pipeline.forGpus,
           /*measuresLinks=*/!training.pipeline.machine, [this] { meanwhile(); },
           training.programFlags, reachOf(training)),
       staging(training, run, withAbsolutePaths(training.programFlags)) {
-  cluster.waitsOutOutages = training.maxRestarts > 0;
+  cluster.waitsOutOutages = training.maxRestarts > 0 && !remote.areCopies;
   cluster.checkFitness = [this](Connection &host) {
     staging.checkInputs(host);
   };
-  // What a launcher that was killed has left.
-  for (const HostSlots &host : training.hosts) {
-    connectionTo(host).killRanks();
-    if (Mirror mirror(connectionTo(host),
-                      withAbsolutePaths(training.programFlags), run);
-        mirror.isUnfinished())
-      mirror.finish();
+  // A job without a record may be there, such as one of version 0.3.0.
+  takeUpJob(cluster.connectionsTo(training.hosts), /*hasRelay=*/false,
+            withAbsolutePaths(training.programFlags), run, remote);
+  for (const HostSlots &host : training.hosts)
     staging.checkInputs(connectionTo(host));
+  if (remote.areCopies && !training.beginsAnew)
+    warnOfCheckpointsElsewhere();
+}
+
+/// Without a shared disk, a requeued job may have another host for copy 0.
+void MpiLauncher::warnOfCheckpointsElsewhere() {
+  std::string folder = training.programFlags.find("--checkpoint").value_or("");
+  int64_t own = stepOfNewestCheckpoint(folder);
+  for (const HostSlots &host : llvm::drop_begin(training.hosts)) {
+    std::string newest =
+        connectionTo(host).ask("cd \"$OLDPWD\" && cd -- " + shellQuote(folder) +
+                               " && ls -d step-*[0-9] | tail -n 1; true");
+    if (int64_t step = 0;
+        llvm::to_integer(llvm::StringRef(newest).split('-').second, step, 10) &&
+        step > own)
+      training.warn(llvm::formatv(
+          "host {0} has a checkpoint of step {1} in '{2}', but this host's "
+          "count, so the run starts after step {3}; put --checkpoint on a disk "
+          "or in a bucket that all nodes have",
+          host.name, step, folder, own));
   }
+}
+
+void MpiLauncher::record(const HostList &placement, const Flags &flags,
+                         bool isOpen) {
+  // A scheduler ends the processes of its copies, and a job on this host alone
+  // holds the lock of the run directory.
+  std::vector<Connection *> hosts = cluster.connectionsTo(placement);
+  if (remote.areCopies ||
+      llvm::all_of(hosts, [](Connection *host) { return host->isLocal; })) {
+    fs::remove(RunDirectory::jobRecordOf(directory.path()));
+    return;
+  }
+  JobRecord record{directory.path(), remote.ssh, remote.directory, {}, flags,
+                   sites.size() > 1, isOpen};
+  for (Connection *host : hosts)
+    record.directories[host->name] = host->directory;
+  record.write(directory);
+}
+
+void MpiLauncher::cleanUpAfter(Ending &ending) {
+  // The copies end with this launcher, and a scheduler leaves little time.
+  if (remote.areCopies && SignalWatch::pending())
+    return;
+  warn(cluster.dropLostHosts());
+  for (const HostSlots &host : cluster.remaining())
+    if (!SignalWatch::pending())
+      ending.shortages +=
+          findShortages(connectionTo(host), training.pipeline.forGpus);
 }
 
 std::vector<DetectedHost> MpiLauncher::detectedHosts() {
@@ -177,9 +235,9 @@ void MpiLauncher::tryProgram(const HostList &placement) {
 Words MpiLauncher::gpuVariablesOf(const HostSlots &host) {
   const std::vector<Gpu> &all = cluster.memberOf(host).facts.gpus;
   if (training.pipeline.machine || all.empty())
-    return host.taken.empty()
-               ? Words()
-               : Words{visibleDevices(host.taken, connectionTo(host).isLocal)};
+    return host.taken.empty() ? Words()
+                              : Words{visibleDevices(
+                                    host.taken, cluster.memberOf(host).facts)};
   std::vector<Gpu> gpus;
   for (int64_t index : host.taken)
     gpus.push_back(all[size_t(index) % all.size()]);
@@ -334,6 +392,7 @@ Ending MpiLauncher::runJob(const HostList &placement,
       staging.copyWeights(connectionTo(host), host);
       staging.linkSiteState(connectionTo(host), flags);
     });
+    const Flags asGiven = flags;
     staging.useCopies(flags);
     std::optional<Mirror> mirror;
     if (Connection &first = connectionTo(hostOfRankZero(placement));
@@ -344,12 +403,13 @@ Ending MpiLauncher::runJob(const HostList &placement,
     }
     for (const HostSlots &host : placement)
       cluster.prepareStart(host, directory.program(), flags.words());
+    record(placement, asGiven, /*isOpen=*/true);
     ending.exitCode = supervise(placement, mirror);
     if (sites.size() > 1)
-      rescues = job->collectRescues();
+      rescues = collectRescues(cluster.connectionsTo(placement));
     ending.returnedHost = returnedHost;
     if (ending.exitCode != kSuccess)
-      warn(cluster.dropLostHosts());
+      cleanUpAfter(ending);
     try {
       if (mirror)
         mirror->finish();
@@ -364,9 +424,11 @@ Ending MpiLauncher::runJob(const HostList &placement,
             training.programFlags.find("--status");
         ending.exitCode == kSuccess && status && !fs::exists(*status)) {
       ending.exitCode = kFailure;
-      warn(cluster.dropLostHosts());
+      cleanUpAfter(ending);
     }
-    if (ending.exitCode != kSuccess && training.pipeline.forGpus)
+    record(placement, asGiven, /*isOpen=*/false);
+    if (ending.exitCode != kSuccess && training.pipeline.forGpus &&
+        !SignalWatch::pending())
       for (const HostSlots &host : cluster.remaining())
         llvm::append_range(ending.memoryReports,
                            connectionTo(host).askLines(
@@ -375,8 +437,9 @@ Ending MpiLauncher::runJob(const HostList &placement,
   } catch (const HostLost &) {
     // Even a job that finished must run again if its outputs are incomplete.
     fs::remove(training.programFlags.find("--status").value_or(""));
-    warn(cluster.dropLostHosts());
-    return {kFailure};
+    Ending ending{kFailure};
+    cleanUpAfter(ending);
+    return ending;
   }
 }
 

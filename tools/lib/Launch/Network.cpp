@@ -11,6 +11,7 @@
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <arpa/inet.h>
+#include <cstring>
 #include <random>
 
 namespace partita::launch {
@@ -62,14 +63,14 @@ struct Reply {
 
 class Probe {
 public:
-  explicit Probe(llvm::ArrayRef<Member *> hosts)
-      : hosts(hosts), program(findProbe()),
+  Probe(llvm::ArrayRef<Member *> hosts, bool takesAnyPort)
+      : hosts(hosts), takesAnyPort(takesAnyPort), program(findProbe()),
         token(llvm::utohexstr(std::random_device()())) {}
 
   ~Probe() {
     for (auto [host, server] : llvm::zip(hosts, servers))
       try {
-        host->connection->run("kill " + shellQuote(server.word(1)));
+        host->connection->run("kill -9 " + shellQuote(server.word(1)));
       } catch (...) { // NOLINT(bugprone-empty-catch)
         // The server ends by itself.
       }
@@ -147,7 +148,8 @@ private:
 
   void startServer(Connection &host) {
     // Open MPI listens on the first free port from this one on.
-    const char *first = std::getenv("OMPI_MCA_btl_tcp_port_min_v4");
+    const char *first =
+        takesAnyPort ? "49152" : std::getenv("OMPI_MCA_btl_tcp_port_min_v4");
     if (!host.isLocal)
       host.push({program}, ".");
     size_t seconds = 60 + 5 * hosts.size() * hosts.size();
@@ -186,8 +188,17 @@ private:
     for (auto [to, line] : llvm::zip(visited, lines)) {
       const std::string &peer = hosts[to]->connection->name;
       Reply reply(line);
+      if (reply.text.empty())
+        throw Error("programs do not run in " + host.directory + " on host " +
+                    host.name + "; give another --remote-dir");
       if (reply.failed()) {
         apart.insert(std::minmax(from, to));
+        if (reply.reason() == std::strerror(ENETUNREACH))
+          explain(
+              llvm::formatv("host {0} has no route to host {1} ({2}); a job "
+                            "on several hosts needs more than ssh between "
+                            "them. Join them with a VPN, or train on one host",
+                            host.name, peer, addresses[to]));
         explain(llvm::formatv(
             "host {0} cannot connect to TCP port {1} of host {2} ({3}): {4}; a "
             "job on several hosts needs more than ssh between them. Let the "
@@ -209,6 +220,7 @@ private:
   }
 
   llvm::ArrayRef<Member *> hosts;
+  bool takesAnyPort;
   std::string program, token;
   /// These are in the order of `hosts`.
   Words addresses;
@@ -220,10 +232,11 @@ private:
 
 } // namespace
 
-Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures) {
+Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures,
+                     bool takesAnyPort) {
   if (hosts.size() < 2 || llvm::all_of(hosts, isLauncher))
     return {{}, {}, "", std::vector<size_t>(hosts.size())};
-  return Probe(hosts).run(measures);
+  return Probe(hosts, takesAnyPort).run(measures);
 }
 
 bool priceRelay(llvm::ArrayRef<Member *> hosts, llvm::ArrayRef<size_t> groups,

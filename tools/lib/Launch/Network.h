@@ -44,7 +44,9 @@ struct Network {
 
 /// Connects every host to every other as Open MPI will, and notes their
 /// interfaces. With `measures`, it also times the links, one after the other.
-Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures);
+/// With `takesAnyPort`, the hosts listen as mpirun does, rather than as ranks.
+Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures,
+                     bool takesAnyPort = false);
 
 /// Gives hosts of different `groups` the cost of the way through this host.
 /// Returns true if that is clearly slower than a link that was known.

@@ -71,7 +71,12 @@ Words mpirunOnThisHost(int64_t processes) {
     return {};
   const std::string count = std::to_string(processes);
   // It insists on a login command, although it uses none here.
-  Words command = {"env", "OMPI_MCA_plm_rsh_agent=false",
+  Words command = {"env",
+                   "-u",
+                   "OMPI_MCA_orte_default_hostfile",
+                   "-u",
+                   "PRTE_MCA_prte_default_hostfile",
+                   "OMPI_MCA_plm_rsh_agent=false",
                    "PRTE_MCA_plm_ssh_agent=false",
                    "OMPI_MCA_orte_execute_quiet=1"};
   llvm::append_range(command, onLoopback({outsideOfBin(mpirun)},
@@ -87,7 +92,9 @@ Words OpenMpi::option(Parameter parameter, const std::string &value) const {
       {"orte_launch_agent", "prte_launch_agent"},
       {"plm_rsh_no_tree_spawn", "plm_ssh_no_tree_spawn"},
       {"orte_keep_fqdn_hostnames", "prte_keep_fqdn_hostnames"},
-      {"oob_tcp_if_include", "prte_if_include"}};
+      {"oob_tcp_if_include", "prte_if_include"},
+      {"ras", "ras"},
+      {"plm", "plm"}};
   return {hasPrrte ? "--prtemca" : "--mca", kNames[parameter][hasPrrte], value};
 }
 

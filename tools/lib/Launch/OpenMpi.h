@@ -24,7 +24,9 @@ public:
     daemonCommand,
     noTreeSpawn,
     keepHostNames,
-    daemonInterfaces
+    daemonInterfaces,
+    allocations,
+    launcher
   };
   /// Returns the options of mpirun that set a parameter of its daemons.
   Words option(Parameter parameter, const std::string &value) const;

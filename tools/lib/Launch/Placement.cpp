@@ -54,8 +54,7 @@ static int64_t slotsOf(const HostList &hosts) {
   return slots;
 }
 
-/// The ranks that train, if the user chose their number; else 0.
-static int64_t fixedWorkers(const PipelineOptions &options) {
+int64_t fixedWorkers(const PipelineOptions &options) {
   std::optional<plan::Plan> plan = options.givenPlan();
   bool isFixed = options.ranks || llvm::any_of(options.grid, llvm::isDigit) ||
                  (options.layout && !options.layout->isOpen()) ||

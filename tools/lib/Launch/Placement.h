@@ -32,6 +32,9 @@ std::string parseHosts(llvm::StringRef text, HostList &hosts);
 /// The text that parseHosts reads back.
 std::string printHosts(const HostList &hosts);
 
+/// The ranks that train, if the user chose their number; else 0.
+int64_t fixedWorkers(const PipelineOptions &options);
+
 /// Derives missing slots from the ranks, and missing ranks from the slots.
 /// Returns a usage error, or "".
 std::string assignSlots(HostList &hosts, PipelineOptions &options);

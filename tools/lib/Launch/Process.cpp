@@ -9,6 +9,7 @@
 #include "partita/types.h"
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include <cstring>
 #include <fcntl.h>
@@ -127,6 +128,13 @@ void Process::signal(int number) const {
     kill(pid, number);
 }
 
+Words linesOf(const std::string &script) {
+  Process shell(Words{"sh", "-c", script}, {/*captures=*/true});
+  shell.wait(throwIfInterrupted);
+  auto lines = llvm::split(shell.output, '\n');
+  return {lines.begin(), lines.end()};
+}
+
 void sleepBriefly() {
   std::this_thread::sleep_for(std::chrono::milliseconds(20));
 }
@@ -148,6 +156,18 @@ std::string shellQuote(const std::string &text) {
   for (char letter : text)
     quoted += letter == '\'' ? "'\"'\"'" : std::string(1, letter);
   return quoted + "'";
+}
+
+std::string forAnyShell(const std::string &script) {
+  // tcsh takes no newline or '!' between quotes, and fish no backslash.
+  std::string encoded;
+  for (unsigned char letter : script)
+    if (letter < ' ' || letter > '~' || std::strchr("'\\!", letter))
+      encoded += {'\\', '0', char('0' + letter / 64),
+                  char('0' + letter / 8 % 8), char('0' + letter % 8)};
+    else
+      encoded += char(letter);
+  return "sh -c 'eval \"$(printf %b \"$1\")\"' sh 'shift; " + encoded + "'";
 }
 
 } // namespace partita::launch

@@ -18,6 +18,11 @@ namespace partita::launch {
 
 using Words = std::vector<std::string>;
 
+/// Among a scheduler's copies, this variable has the path of partita-rsh, which
+/// has the exit code below once the copy that it is to reach has ended.
+constexpr char kRshVariable[] = "PARTITA_RSH";
+constexpr int kCopyIsGone = 254;
+
 struct ProcessOptions {
   /// Collect stdout and stderr in `Process::output`.
   bool captures = false;
@@ -57,6 +62,9 @@ private:
   std::optional<int> exitCode;
 };
 
+/// Runs a shell script, and returns the lines that it prints.
+Words linesOf(const std::string &script);
+
 /// The pause of a loop that polls processes.
 void sleepBriefly();
 
@@ -69,6 +77,10 @@ std::string helperPath(const std::string &name);
 
 /// `text` as one word of a shell command.
 std::string shellQuote(const std::string &text);
+
+/// Returns a command that runs a script in sh, whatever shell reads it first.
+/// Further words become the script's arguments.
+std::string forAnyShell(const std::string &script);
 
 } // namespace partita::launch
 

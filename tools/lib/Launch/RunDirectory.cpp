@@ -6,18 +6,63 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/RunDirectory.h"
+#include "runtime/base/Descriptor.h"
+#include "runtime/base/HostShare.h"
 #include "runtime/io/File.h"
+#include <fcntl.h>
 #include <filesystem>
+#include <fstream>
+#include <sys/file.h>
+#include <sys/stat.h>
 
 namespace partita::launch {
+
+static std::string lockOf(const std::string &run) {
+  return run + "/.partita/lock";
+}
+
+/// A run appends to its metrics and starts its program in the directory.
+static bool canHoldRun(const std::string &folder) {
+  std::string trial = folder + "/trial";
+  writeFile(trial, "\n", /*syncs=*/false);
+  bool isFit =
+      Descriptor(open(trial.c_str(), O_WRONLY | O_APPEND)).get() >= 0 &&
+      chmod(trial.c_str(), S_IRWXU) == 0 && access(trial.c_str(), X_OK) == 0;
+  unlink(trial.c_str());
+  return isFit;
+}
 
 RunDirectory::RunDirectory(const std::string &name) {
   makeFolder(name + "/.partita");
   root = std::filesystem::canonical(name);
   held = std::make_unique<FileLock>(
-      root + "/.partita/lock",
-      "another run is using '" + name +
-          "'; stop it, or give this one its own --run-dir");
+      lockOf(root), "another run is using '" + name +
+                        "'; stop it, or give this one its own --run-dir");
+  std::ofstream(lockOf(root)) << hostName() << ' ' << getpid() << ' ' << lock();
+}
+
+void RunDirectory::requireFitness() const {
+  if (isBucketLike(scripts()) && !canHoldRun(scripts()))
+    throw Error("the file system of '" + root +
+                "' cannot append to a file or run a program, as a run "
+                "directory must; give a --run-dir on a disk, and put only "
+                "--checkpoint and --save in the bucket");
+}
+
+std::optional<LockHolder> findLockHolder(const std::string &run) {
+  Descriptor file(open(lockOf(run).c_str(), O_RDONLY | O_CLOEXEC));
+  if (flock(file.get(), LOCK_SH | LOCK_NB) == 0 || errno != EWOULDBLOCK)
+    return std::nullopt;
+  LockHolder holder;
+  std::string descriptor;
+  std::ifstream(lockOf(run)) >> holder.host >> holder.pid >> descriptor;
+  // Process ids are reused, and differ between containers.
+  std::error_code ignored;
+  if (!std::filesystem::equivalent("/proc/" + std::to_string(holder.pid) +
+                                       "/fd/" + descriptor,
+                                   lockOf(run), ignored))
+    holder.pid = 0;
+  return holder;
 }
 
 std::string absolutePath(const std::string &path) {

@@ -25,6 +25,8 @@
 
 #include "runtime/io/FileLock.h"
 #include <memory>
+#include <optional>
+#include <sys/types.h>
 
 namespace partita::launch {
 
@@ -48,6 +50,8 @@ class RunDirectory {
 public:
   /// Creates and locks it. Throws `Error` if another run holds the lock.
   explicit RunDirectory(const std::string &name);
+  /// Throws `Error` for a mounted bucket that cannot hold a run.
+  void requireFitness() const;
 
   /// Absolute.
   const std::string &path() const { return root; }
@@ -65,6 +69,10 @@ public:
   std::string scripts() const { return root + "/.partita"; }
   /// Exists while a host may have outputs that are newer than those here.
   std::string mirrorMark() const { return root + "/.partita/mirror"; }
+  /// Returns the file of a run's JobRecord.
+  static std::string jobRecordOf(const std::string &run) {
+    return run + "/.partita/job.json";
+  }
   /// The descriptor that holds the lock.
   int lock() const { return held->descriptor; }
 
@@ -72,6 +80,15 @@ private:
   std::string root;
   std::unique_ptr<FileLock> held;
 };
+
+struct LockHolder {
+  std::string host;
+  /// This is 0 unless the launcher is a process that this one can see.
+  pid_t pid = 0;
+};
+
+/// Returns who has locked a run directory, if anybody holds the lock now.
+std::optional<LockHolder> findLockHolder(const std::string &run);
 
 /// `path` from the root, without a final slash. Its last name stays, even if it
 /// is a link, because readers go by the extension.

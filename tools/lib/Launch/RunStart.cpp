@@ -58,7 +58,11 @@ RunStart::~RunStart() {
   fs::remove(discarded, ignored);
   for (const auto &[from, to] : llvm::reverse(moves)) {
     fs::remove_all(from, ignored);
-    fs::rename(to, from, ignored);
+    try {
+      movePath(to, from);
+    } catch (const Error &) {
+      continue;
+    }
     // Only directories that were made for the move are empty now.
     for (Path above = to.parent_path(); fs::remove(above, ignored);)
       above = above.parent_path();
@@ -94,7 +98,7 @@ void RunStart::move(const Path &from, const Path &to) {
   if (!fs::exists(from))
     return;
   fs::create_directories(to.parent_path());
-  fs::rename(from, to);
+  movePath(from, to);
   moves.emplace_back(from, to);
 }
 

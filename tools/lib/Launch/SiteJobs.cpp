@@ -78,12 +78,9 @@ bool SiteJobs::isEnding() const {
 }
 
 bool SiteJobs::isSaving(const Site &site) {
-  // A rank that saves has a file of its replica open.
-  constexpr char kScript[] =
-      "for pid in $(cat pids); do ls -l /proc/$pid/fd; done | grep /rescue/";
   try {
     return llvm::any_of(site.hosts, [&](const HostSlots &host) {
-      return !cluster.connectionTo(host).askLines(kScript).empty();
+      return cluster.connectionTo(host).hasOpenFile("/rescue/");
     });
   } catch (const Error &) {
     return false;
@@ -112,11 +109,15 @@ std::optional<int> SiteJobs::supervise() {
   for (Site &site : sites) {
     if (site.exitCode || goesOn(site))
       continue;
-    // SIGTERM lets the ranks save, but crashes an mpirun that is already
-    // aborting.
-    if (!site.ending)
-      site.job->signal(SIGTERM);
-    site.exitCode = site.job->waitAtMost(/*seconds=*/5, [this] { poll(); });
+    // This lets the ranks save, but crashes an mpirun that is already aborting,
+    // as it is when a copy has taken its daemon with it.
+    bool isOfCopies = cluster.connectionTo(site.hosts.front()).isCopy;
+    if (isOfCopies)
+      site.job->signal(SIGUSR1);
+    else if (!site.ending)
+      site.job->abort();
+    site.exitCode =
+        site.job->waitAtMost(isOfCopies ? timeout : 5, [this] { poll(); });
     firstEnd = firstEnd.value_or(Clock::now());
   }
   // Sites that end in good order still get their last messages.
@@ -133,21 +134,19 @@ std::optional<int> SiteJobs::supervise() {
   return code;
 }
 
-std::vector<CheckpointIndex> SiteJobs::collectRescues() {
+std::vector<CheckpointIndex>
+collectRescues(llvm::ArrayRef<Connection *> hosts) {
   std::vector<CheckpointIndex> found;
-  for (const Site &site : sites)
-    for (const HostSlots &host : site.hosts)
-      try {
-        if (Connection &connection = cluster.connectionTo(host);
-            connection.isAlive())
-          found.push_back(parseCheckpointIndex(
-              llvm::join(connection.askLines(std::string("cat ") + kRescueFile),
-                         "\n"),
-              kRescueFile));
-      } catch (const Error &) {
-        // Only the first host of a surviving site has an index.
-        continue;
-      }
+  for (Connection *host : hosts)
+    try {
+      if (host->isAlive())
+        found.push_back(parseCheckpointIndex(
+            llvm::join(host->askLines(std::string("cat ") + kRescueFile), "\n"),
+            kRescueFile));
+    } catch (const Error &) {
+      // Only the first host of a surviving site has an index.
+      continue;
+    }
   return found;
 }
 

@@ -24,6 +24,9 @@ namespace partita::launch {
 std::vector<HostList> divideIntoJobs(const HostList &placement,
                                      const Words &replicaOfRank);
 
+/// Returns the indices of what the sites have saved; see Rescue.h.
+std::vector<CheckpointIndex> collectRescues(llvm::ArrayRef<Connection *> hosts);
+
 class SiteJobs {
 public:
   /// Starts the script "start" on all hosts of `placement`, which `sites`
@@ -40,9 +43,6 @@ public:
   std::optional<int> supervise();
   bool isEnding() const;
   void signal(int number);
-
-  /// Returns the indices of what the sites have saved; see Rescue.h.
-  std::vector<CheckpointIndex> collectRescues();
 
 private:
   using Clock = std::chrono::steady_clock;

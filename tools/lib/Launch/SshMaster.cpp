@@ -12,18 +12,17 @@
 
 namespace partita::launch {
 
-/// Asks for a master without connecting. Only OpenSSH gives these answers.
-static bool lacksMaster(Words ssh, const std::string &host) {
+/// Asks for a master without connecting, and returns the answer.
+static std::string askForMaster(Words ssh, const std::string &host) {
   constexpr double kMostSeconds = 10;
   if (llvm::none_of(ssh, [](const std::string &word) {
         return std::filesystem::path(word).filename() == "ssh";
       }))
-    return false;
+    return "";
   llvm::append_values(ssh, "-O", "check", host);
   Process check(ssh, {/*captures=*/true});
   check.waitAtMost(kMostSeconds, [] {});
-  llvm::StringRef said = check.output;
-  return said.contains("No ControlPath") || said.contains("Control socket");
+  return check.output;
 }
 
 SshMaster::SshMaster(const std::string &ssh, std::string host)
@@ -31,9 +30,18 @@ SshMaster::SshMaster(const std::string &ssh, std::string host)
   llvm::SmallVector<llvm::StringRef> parts;
   llvm::SplitString(ssh, parts);
   words = Words(parts.begin(), parts.end());
+  // Only OpenSSH gives these answers.
+  std::string answer = askForMaster(words, this->host);
+  llvm::StringRef said = answer;
+  bool lacksMaster =
+      said.contains("No ControlPath") || said.contains("Control socket");
+  // Like scp, this ignores what the config has for interactive logins.
+  if (lacksMaster || said.contains("Master running"))
+    llvm::append_values(words, "-oRequestTTY=no", "-oClearAllForwardings=yes",
+                        "-oPermitLocalCommand=no", "-oRemoteCommand=none");
   // The path of a socket must be short, which one in TMPDIR may not be.
   char pattern[] = "/tmp/partita-XXXXXX";
-  if (lacksMaster(words, this->host) && mkdtemp(pattern))
+  if (lacksMaster && mkdtemp(pattern))
     folder = pattern;
 }
 

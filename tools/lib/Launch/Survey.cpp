@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/Survey.h"
+#include "runtime/base/Launch.h"
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Cluster.h"
@@ -38,6 +39,7 @@ template <typename Result>
 static llvm::Expected<Result>
 withScratch(llvm::function_ref<Result(const RunDirectory &)> visit) {
   SignalWatch watch;
+  forgetScheduler();
   llvm::SmallString<128> scratch;
   if (std::error_code error =
           llvm::sys::fs::createUniqueDirectory("partita-survey", scratch))
@@ -119,7 +121,7 @@ llvm::Expected<int> measureHosts(HostList hosts, RemoteOptions remote,
     bool isStopping = false;
     int code = job->waitAtMost(HUGE_VAL, [&] {
       if (SignalWatch::pending() && !std::exchange(isStopping, true))
-        job->signal(SIGTERM);
+        job->abort();
       for (const HostSlots &host : hosts)
         if (!cluster.connectionTo(host).isAlive())
           throw HostLost("host " + host.name + " does not answer");

@@ -17,12 +17,14 @@
 #include "runtime/text/Quantity.h"
 #include "runtime/train/Outputs.h"
 #include "tools/lib/Launch/Datasets.h"
+#include "tools/lib/Launch/EarlierJob.h"
 #include "tools/lib/Launch/OpenChoices.h"
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/ProgramCache.h"
 #include "tools/lib/Launch/ReplicaSettings.h"
 #include "tools/lib/Launch/RunMachine.h"
 #include "tools/lib/Launch/RunStart.h"
+#include "tools/lib/Launch/Shortages.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Path.h"
@@ -106,6 +108,7 @@ private:
   std::string pathOf(const char *flag) const {
     return flags.find(flag).value_or("");
   }
+  void takeUpEarlierJob();
   /// Makes room for the run, and points its inputs to where they are then.
   void prepareStart();
   void recordOptions();
@@ -154,12 +157,14 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
       cache(training.cacheDirectory.empty()
                 ? defaultCache(directory)
                 : absolutePath(training.cacheDirectory)) {
+  directory.requireFitness();
   inputs.add(model);
   inputs.add(training.compileFlags);
   prepareDatasets(flags);
   prepareOutputs(flags);
   checkOutput("-o", training.trainedModel, /*isDirectory=*/false);
   checkOutput("--html", training.report, /*isDirectory=*/false);
+  takeUpEarlierJob();
   launcher = training.hosts.empty() ? makeLocalLauncher(training, directory)
                                     : makeMpiLauncher(training, directory);
   launcher->whileRunning = [this] {
@@ -176,6 +181,23 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
       training.say("cpu",
                    "the hosts differ, so compiling for " + build.cpuArch);
   }
+}
+
+void Supervisor::takeUpEarlierJob() {
+  std::optional<JobRecord> record = JobRecord::read(directory.path());
+  if (!record || !record->isOpen)
+    return;
+  // A run directory may come from anywhere, so it chooses no command and no
+  // path.
+  RemoteOptions remote = training.remote;
+  if (std::exchange(remote.areCopies, false)) {
+    remote.ssh.clear();
+    remote.complete();
+  }
+  EarlierJob job(*record, directory, remote);
+  job.takeUp(withAbsolutePaths(flags));
+  for (const std::string &host : job.unreachable)
+    training.warn(host);
 }
 
 void Supervisor::prepareStart() {
@@ -279,9 +301,12 @@ void Supervisor::provideProgram(const Placement &placement) {
         return training.compile(placement.options, build, program) ? kSuccess
                                                                    : kFailure;
       });
-      if (int code = compiler.wait(throwIfInterrupted))
+      int code = compiler.wait(throwIfInterrupted);
+      throwIfInterrupted();
+      if (code != kSuccess)
         throw Error("the compiler failed with exit code " +
-                    std::to_string(code));
+                    std::to_string(code) +
+                    findShortagesHere(directory, /*forGpus=*/false));
       compileSeconds = secondsSince(before);
     });
   // Compiling takes long, and a kill meanwhile must find nothing moved.
@@ -396,6 +421,8 @@ int Supervisor::runWithRestarts() {
       training.warn("planning again, because " + reason);
       continue;
     }
+    if (status.outcome == "failed" && !ending.shortages.empty())
+      training.warn("the job has failed" + ending.shortages);
     if (status.outcome == "failed")
       return kFailure;
     // On a cluster, a signal to the ranks alone means that a host shuts down.
@@ -409,10 +436,12 @@ int Supervisor::runWithRestarts() {
       training.error(ended +
                      (hasNoHosts ? " and no host is left"
                                  : " and --max-restarts is used up") +
-                     "; the checkpoints are in " + pathOf("--checkpoint"));
+                     ending.shortages + "; the checkpoints are in " +
+                     pathOf("--checkpoint"));
       return kFailure;
     }
-    training.warn(llvm::formatv("{0}; restart {1} of {2}", ended, ++restarts,
+    training.warn(llvm::formatv("{0}; restart {1} of {2}",
+                                ended + ending.shortages, ++restarts,
                                 training.maxRestarts));
   }
 }

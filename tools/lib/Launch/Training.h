@@ -28,6 +28,10 @@ struct RemoteOptions {
   std::string directory;
   /// Seconds of silence after which a host is lost.
   double timeout = 60;
+  /// If set, the hosts have joined as a scheduler's copies; see Copies.h.
+  bool areCopies = false;
+  /// Hosts of these names keep the working directories that they had.
+  std::map<std::string, std::string> earlierDirectories = {};
   /// Tells the user of a copy that may take long.
   std::function<void(llvm::StringRef verb, const std::string &text)> say =
       [](llvm::StringRef verb, const std::string &text) {

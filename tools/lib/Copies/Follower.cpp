@@ -1,0 +1,98 @@
+//===- Follower.cpp - What the other copies do ----------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "runtime/base/Clock.h"
+#include "runtime/base/Signals.h"
+#include "runtime/io/File.h"
+#include "tools/lib/Copies/Roles.h"
+#include "tools/lib/Copies/Session.h"
+#include "llvm/ADT/ScopeExit.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/Path.h"
+#include <filesystem>
+#include <fstream>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+
+namespace partita::copies {
+
+namespace fs = std::filesystem;
+
+/// Returns true if any child is left afterwards.
+static bool reapChildren() {
+  pid_t ended = 0;
+  while ((ended = waitpid(-1, nullptr, WNOHANG)) > 0)
+    ;
+  return ended == 0;
+}
+
+/// Ends all that sessions have started, so that no rank keeps its GPU. Orphans
+/// become children of this process, and so are found in turn.
+static void killDescendants() {
+  constexpr double kMostSeconds = 3;
+  for (auto start = std::chrono::steady_clock::now();
+       reapChildren() && secondsSince(start) < kMostSeconds;
+       launch::sleepBriefly()) {
+    std::error_code ignored;
+    for (const fs::path &process : fs::directory_iterator("/proc", ignored)) {
+      std::string line;
+      std::getline(std::ifstream(process / "stat"), line);
+      // The line is "PID (NAME) STATE PARENT ...".
+      llvm::StringRef parent =
+          llvm::StringRef(line).rsplit(") ").second.split(' ').second;
+      if (pid_t pid = 0; parent.split(' ').first == std::to_string(getpid()) &&
+                         llvm::to_integer(process.filename().string(), pid))
+        kill(pid, SIGKILL);
+    }
+  }
+}
+
+/// Returns a new cache directory if the user's cannot be written, as in many
+/// containers, and else "".
+static std::string replaceCache() {
+  llvm::SmallString<128> own;
+  std::error_code ignored;
+  if (std::getenv("HOME") && llvm::sys::path::cache_directory(own))
+    fs::create_directories(own.c_str(), ignored);
+  char pattern[] = "/tmp/partita-XXXXXX";
+  if (access(own.c_str(), W_OK) == 0 || !mkdtemp(pattern))
+    return "";
+  setenv("XDG_CACHE_HOME", pattern, /*replace=*/1);
+  return pattern;
+}
+
+Outcome follow(const Request &request) {
+  Peer leader = findLeader(request);
+  forgetScheduler();
+  unsetenv(kKeyVariable);
+  setenv(kCopiesVariable, "off", /*replace=*/1);
+  setenv(launch::kRshVariable, launch::helperPath("partita-rsh").c_str(),
+         /*replace=*/1);
+  prctl(PR_SET_CHILD_SUBREAPER, 1);
+  auto cleanUp = llvm::make_scope_exit([cache = replaceCache()] {
+    killDescendants();
+    std::error_code ignored;
+    fs::remove_all(cache, ignored);
+  });
+  for (bool hasAsked = false; !leader.isBroken(); reapChildren()) {
+    if (SignalWatch::pending() && !std::exchange(hasAsked, true))
+      leader.send({"stop"});
+    Message message = leader.receive(/*seconds=*/0.05).value_or(Message{""});
+    message.resize(3);
+    if (message[0] == "allotment")
+      Allotment::parse(message[1]).adopt();
+    else if (message[0] == "session")
+      serveSession(leader.otherAddress(), message);
+    else if (int code = 0;
+             message[0] == "end" && llvm::to_integer(message[1], code))
+      return {code, message[2]};
+  }
+  return {kFailure, "copy 0 has ended or is cut off; started again, the job "
+                    "resumes from its last checkpoint"};
+}
+
+} // namespace partita::copies

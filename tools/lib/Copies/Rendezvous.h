@@ -1,0 +1,51 @@
+//===- Rendezvous.h - How copies find each other ----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The leader listens on a port that follows from the job's identity, since
+// torchrun or a process group holds MASTER_PORT. It speaks first, so that a
+// follower sends nothing to a foreign server. Each side then proves that it
+// knows that identity and $PARTITA_JOB_KEY. The leader runs nothing that it is
+// sent.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_COPIES_RENDEZVOUS_H
+#define PARTITA_TOOLS_LIB_COPIES_RENDEZVOUS_H
+
+#include "tools/lib/Copies/Allotment.h"
+#include "tools/lib/Copies/Copies.h"
+#include <map>
+
+namespace partita::copies {
+
+/// Only copies with the same secret in this variable join each other.
+constexpr char kKeyVariable[] = "PARTITA_JOB_KEY";
+
+struct Follower {
+  Peer peer;
+  std::string host;
+  /// Copies behind one NAT differ in this, which they have sent themselves.
+  std::string innerAddress;
+  Allotment allotment;
+};
+
+/// These are the followers by their ranks.
+using Followers = std::map<int, Follower>;
+
+/// Returns a phrase such as "copy 3 on node7".
+std::string describeCopy(int rank, const std::string &host);
+
+/// Listens until all have joined. Throws an `Error` that names the copy at
+/// fault, or `Interrupted`; `joined` then has those that are to be told.
+void awaitFollowers(const Request &request, Followers &joined);
+
+/// Returns the connection to the leader. Throws `Error` or `Interrupted`.
+Peer findLeader(const Request &request);
+
+} // namespace partita::copies
+
+#endif // PARTITA_TOOLS_LIB_COPIES_RENDEZVOUS_H

@@ -1,0 +1,196 @@
+//===- EarlierJob.cpp - A job without its launcher ------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/EarlierJob.h"
+#include "runtime/base/Clock.h"
+#include "runtime/checkpoint/Rescue.h"
+#include "runtime/io/File.h"
+#include "runtime/io/Json.h"
+#include "tools/lib/Launch/Mirror.h"
+#include "tools/lib/Launch/ReplicaSettings.h"
+#include "tools/lib/Launch/SiteJobs.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
+#include <filesystem>
+#include <nlohmann/json.hpp>
+
+namespace partita::launch {
+
+namespace fs = std::filesystem;
+using Path = CommandLine::Path;
+
+std::optional<JobRecord> JobRecord::read(const std::string &run) {
+  std::string file = RunDirectory::jobRecordOf(run);
+  Json json;
+  if (!fileExists(file) || parseJson(MappedFile(file).text(), json))
+    return std::nullopt;
+  JobRecord record{stringOrEmpty(memberOf(json, "run")),
+                   stringOrEmpty(memberOf(json, "ssh")),
+                   stringOrEmpty(memberOf(json, "remote_dir")),
+                   {},
+                   {},
+                   memberOf(json, "relay") == true,
+                   memberOf(json, "open") == true};
+  // The job belongs to the original, unless the directory was moved.
+  if (std::error_code ignored;
+      fileExists(RunDirectory::jobRecordOf(record.run)) &&
+      !fs::equivalent(record.run, run, ignored))
+    return std::nullopt;
+  for (const auto &[name, directory] : memberOf(json, "hosts").items())
+    if (HostList parsed; parseHosts(name, parsed).empty())
+      record.directories[name] = stringOrEmpty(directory);
+  for (const Json &flag : memberOf(json, "outputs")) {
+    auto kind = Path(integerOf(memberOf(flag, "kind")).value_or(0));
+    std::string value = stringOrEmpty(memberOf(flag, "value"));
+    record.outputs.push_back(
+        {stringOrEmpty(memberOf(flag, "name")),
+         kind == Path::none ? value : absolutePath(joinPath(run, value)),
+         kind});
+  }
+  return record;
+}
+
+void JobRecord::write(const RunDirectory &directory) const {
+  Json flags = Json::array();
+  for (const Flag &flag : outputs)
+    if (flag.isOutput() || flag.name == "--keep")
+      flags.push_back(
+          {{"name", flag.name},
+           {"value", directory.contains(flag.value)
+                         ? flag.value.substr(directory.path().size() + 1)
+                         : flag.value},
+           {"kind", int(flag.path)}});
+  Json json = {{"run", directory.path()},
+               {"ssh", ssh},
+               {"remote_dir", remoteDirectory},
+               {"hosts", directories},
+               {"outputs", flags},
+               {"relay", hasRelay},
+               {"open", isOpen}};
+  writeFile(RunDirectory::jobRecordOf(directory.path()), dumpJson(json) + '\n');
+}
+
+/// Returns the hosts that have ranks, which get a signal.
+static std::vector<Connection *> signalAll(llvm::ArrayRef<Connection *> hosts,
+                                           int number) {
+  std::vector<Connection *> busy;
+  for (Connection *host : hosts)
+    if (host->signalRanks(number) > 0)
+      busy.push_back(host);
+  return busy;
+}
+
+static std::string namesOf(llvm::ArrayRef<Connection *> hosts) {
+  return llvm::join(
+      llvm::map_range(hosts, [](Connection *host) { return host->name; }),
+      ", ");
+}
+
+static void saveAndStop(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
+                        const RemoteOptions &options) {
+  std::vector<Connection *> busy = signalAll(hosts, /*number=*/0);
+  if (busy.empty())
+    return;
+  options.say("found", "the run's earlier job on " + namesOf(busy) +
+                           ", which now saves and stops");
+  signalAll(busy, SIGUSR1);
+  std::optional<Relay> relay;
+  if (hasRelay)
+    relay.emplace(busy);
+  auto isSaving = [](Connection *host) {
+    return host->hasOpenFile("/(step-[0-9]+|[.]incomplete|rescue|save)/");
+  };
+  auto heard = std::chrono::steady_clock::now(), complete = heard;
+  while (!(busy = signalAll(busy, /*number=*/0)).empty()) {
+    for (auto start = std::chrono::steady_clock::now();
+         secondsSince(start) < 0.5; sleepBriefly()) {
+      throwIfInterrupted();
+      if (relay)
+        relay->poll();
+    }
+    // Sites that lack another one save their own state, once its last messages
+    // have had time to arrive.
+    if (busy.size() == hosts.size())
+      complete = std::chrono::steady_clock::now();
+    if (relay && secondsSince(complete) > 2)
+      relay->sever();
+    if (llvm::any_of(busy, isSaving))
+      heard = std::chrono::steady_clock::now();
+    // Ranks stop within two steps, unless they wait for one that is gone.
+    if (secondsSince(heard) > 5 * options.timeout)
+      return options.say(
+          "note", llvm::formatv("the ranks on {0} have neither saved nor ended "
+                                "in five times --host-timeout, and are killed",
+                                namesOf(busy)));
+  }
+}
+
+void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
+               const Flags &flags, const RunDirectory &run,
+               const RemoteOptions &options) {
+  saveAndStop(hosts, hasRelay, options);
+  for (Connection *host : hosts) {
+    host->killRanks();
+    if (Mirror mirror(*host, flags, run); mirror.isUnfinished())
+      mirror.finish();
+  }
+  std::vector<CheckpointIndex> rescues;
+  if (hasRelay)
+    rescues = collectRescues(hosts);
+  std::string folder = flags.find("--checkpoint").value_or("");
+  if (!rescues.empty() &&
+      rescues.front().state.step > stepOfNewestCheckpoint(folder))
+    writeFile(joinPath(folder, kRescueFile),
+              dumpCheckpointIndex(mergeRescues(rescues)));
+}
+
+EarlierJob::EarlierJob(JobRecord given, const RunDirectory &run,
+                       RemoteOptions remote)
+    : record(std::move(given)), run(run), options(std::move(remote)) {
+  options.earlierDirectories = record.directories;
+  for (const std::string &name : llvm::make_first_range(record.directories))
+    try {
+      hosts.emplace_back(name, options, run, throwIfInterrupted);
+    } catch (const Error &error) {
+      unreachable.push_back("the run's earlier job may still be running, but " +
+                            std::string(error.what()));
+    }
+}
+
+int64_t lastStepIn(llvm::StringRef metrics) {
+  int64_t step = 0;
+  metrics.rsplit("{\"step\":").second.ltrim().consumeInteger(10, step);
+  return step;
+}
+
+void EarlierJob::describe() {
+  auto all = llvm::to_vector(llvm::make_pointer_range(hosts));
+  std::vector<Connection *> busy = signalAll(all, /*number=*/0);
+  int64_t step = 0;
+  for (Connection &host : hosts)
+    step =
+        std::max(step, lastStepIn(llvm::join(
+                           host.askLines("tail -n 5 outputs/metrics/*"), "")));
+  std::string progress = step > 0 ? " at step " + std::to_string(step) : "";
+  if (!busy.empty())
+    options.say("running", "on " + namesOf(busy) + progress +
+                               ", without a launcher; the same command takes "
+                               "the job up, and partita stop ends it");
+  else if (unreachable.empty())
+    options.say("ended", "on " + namesOf(all) + progress +
+                             ", without a launcher; the same command or "
+                             "partita stop fetches the outputs");
+}
+
+void EarlierJob::takeUp(const Flags &flags) {
+  takeUpJob(llvm::to_vector(llvm::make_pointer_range(hosts)), record.hasRelay,
+            flags, run, options);
+  record.isOpen = !unreachable.empty();
+  record.write(run);
+}
+
+} // namespace partita::launch

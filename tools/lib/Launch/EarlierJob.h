@@ -1,0 +1,73 @@
+//===- EarlierJob.h - A job without its launcher ----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A job on other hosts goes on if its launcher is switched off or offline. The
+// next one asks it to save and stop, and resumes from there. That loses no
+// step, and lets the new command have other options and hosts.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_EARLIERJOB_H
+#define PARTITA_TOOLS_LIB_LAUNCH_EARLIERJOB_H
+
+#include "tools/lib/Launch/Connection.h"
+#include <list>
+
+namespace partita::launch {
+
+/// Tells a later launcher where the last job of a run directory is.
+struct JobRecord {
+  /// This is the path that the run directory had.
+  std::string run;
+  /// These are the job's --ssh and --remote-dir.
+  std::string ssh, remoteDirectory;
+  /// This has the working directory of each host.
+  std::map<std::string, std::string> directories;
+  /// These are the program's flags that say where its outputs go.
+  Flags outputs;
+  /// If set, the job's sites exchange through the launcher.
+  bool hasRelay = false;
+  /// This is true until the job has ended and its outputs are here.
+  bool isOpen = true;
+
+  /// Returns nothing for a copy of another run's directory.
+  static std::optional<JobRecord> read(const std::string &run);
+  void write(const RunDirectory &directory) const;
+};
+
+/// Lets the ranks on these hosts save and stop, and fetches the outputs that
+/// `flags` name by absolute paths. Does nothing where no job has left anything.
+void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
+               const Flags &flags, const RunDirectory &run,
+               const RemoteOptions &options);
+
+/// Has a connection to each host of a recorded job that answers.
+class EarlierJob {
+public:
+  EarlierJob(JobRecord record, const RunDirectory &run, RemoteOptions options);
+
+  /// Says on which hosts it runs, and at which step.
+  void describe();
+  /// Calls takeUpJob, and closes the record if all hosts have answered.
+  void takeUp(const Flags &flags);
+
+  /// This says for each host that does not answer why.
+  Words unreachable;
+
+private:
+  JobRecord record;
+  const RunDirectory &run;
+  RemoteOptions options;
+  std::list<Connection> hosts;
+};
+
+/// Returns the last step in the lines of a metrics file, or 0.
+int64_t lastStepIn(llvm::StringRef metrics);
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_EARLIERJOB_H

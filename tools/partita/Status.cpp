@@ -1,0 +1,57 @@
+//===- Status.cpp - partita status and partita stop -----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "Command.h"
+#include "tools/lib/Launch/RunControl.h"
+#include "tools/lib/Launch/RunResult.h"
+#include "llvm/Support/FormatVariadic.h"
+
+namespace partita::driver {
+
+using Action = llvm::Error (*)(const std::string &, launch::RemoteOptions);
+
+static int runOnDirectory(const char *name, const char *summary, Action action,
+                          const Words &words) {
+  Command line(name, "RUN [options]", summary);
+  launch::RemoteOptions remote;
+  line.text("--ssh", "COMMAND",
+            "runs a command on a host (default: as in the run)", remote.ssh);
+  line.number("--host-timeout", "SECONDS",
+              "give up a host that is silent for this long (default 60)",
+              remote.timeout, 2);
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  if (line.operands.size() != 1)
+    return line.usageError("expected one run directory, such as model.run");
+  const std::string &run = line.operands.front();
+  if (!launch::isRunDirectory(run))
+    return fail("'" + run + "' is no run directory of partita train");
+  remote.say = [](llvm::StringRef verb, const std::string &text) {
+    llvm::outs() << llvm::formatv("{0,-9} {1}\n", verb, text);
+    llvm::outs().flush();
+  };
+  llvm::Error error = action(run, remote);
+  return error ? fail(toString(std::move(error))) : kSuccess;
+}
+
+int runStatus(const Words &words) {
+  return runOnDirectory("status",
+                        "Says whether a run is training and how far it is, "
+                        "also if its job has outlived partita train.",
+                        launch::describeRun, words);
+}
+
+int runStop(const Words &words) {
+  return runOnDirectory(
+      "stop",
+      "Lets a run save a checkpoint and stop, also if its job has outlived "
+      "partita train, and fetches its outputs. The command that began the run "
+      "resumes it.",
+      launch::stopRun, words);
+}
+
+} // namespace partita::driver
