@@ -64,11 +64,13 @@ class Resolved:
             those that an optimizer or a scheduler object replaces.
         mathematical: The options that change what is computed, and not only
             where, how fast or for how long, or what is written.
+        copies: What `find_copies` returns.
     """
 
     values: dict[str, Any]
     groups: dict[str, str]
     mathematical: set[str]
+    copies: tuple[int, int] = (0, 1)
 
 
 def _ask(words: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
@@ -111,12 +113,23 @@ def _resolved_in(answer: Mapping[str, Any]) -> Resolved:
         },
         {key: each["group"] for key, each in options.items()},
         {key for key, each in options.items() if each["mathematical"]},
+        _copies_in(answer),
     )
 
 
 def list_options() -> dict[str, str]:
     """The flags of `partita train`, each with the name of its value or ""."""
     return {each["name"]: each["takes"] for each in _ask([], {})["options"]}
+
+
+def find_copies() -> tuple[int, int]:
+    """Returns the rank and the count of the copies that a scheduler has started."""
+    return _copies_in(_ask([], {}))
+
+
+def _copies_in(answer: Mapping[str, Any]) -> tuple[int, int]:
+    found = answer.get("copies", {})
+    return found.get("rank", 0), found.get("size", 1)
 
 
 def resolve(options: Mapping[str, Any], evaluates: bool) -> Resolved:
@@ -197,7 +210,9 @@ def detect_gpus(options: Mapping[str, Any]) -> list[int]:
     return [*itertools.chain(*found)] if all(found) else []
 
 
-def become_training(words: list[Any], options: Mapping[str, Any]) -> NoReturn:
+def become_training(
+    words: list[Any], options: Mapping[str, Any], variables: Mapping[str, str]
+) -> NoReturn:
     """Replaces this process by `partita train`, which so gets the terminal, the
     signals and the memory that PyTorch has taken."""
     reader, writer = os.pipe()
@@ -207,7 +222,7 @@ def become_training(words: list[Any], options: Mapping[str, Any]) -> NoReturn:
     *line, _ = command_line(["train", *words], options)
     sys.stdout.flush()
     sys.stderr.flush()
-    os.execv(line[0], [*line, f"/dev/fd/{reader}"])
+    os.execve(line[0], [*line, f"/dev/fd/{reader}"], os.environ | variables)
 
 
 def export_state(model: Path, weights: Path, state: Path) -> None:

@@ -6,6 +6,8 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+from . import copies
+
 _FIRST_WITH_BF16 = 80
 # With one of these, the user has chosen the ranks.
 _PLACEMENTS = (
@@ -33,7 +35,8 @@ def gpu_options(given: Mapping[str, Any], gpus: list[int]) -> dict[str, Any]:
         chosen["target"] = "cuda"
         has_bf16 = min(gpus) >= _FIRST_WITH_BF16
         chosen["precision"] = "bf16" if has_bf16 else "fp16"
-        if not given.keys() & _PLACEMENTS:
+        # Among copies, the command counts the GPUs of all hosts.
+        if not given.keys() & _PLACEMENTS and not copies.have_joined():
             chosen["ranks"] = len(gpus)
     return {key: each for key, each in chosen.items() if key not in given}
 

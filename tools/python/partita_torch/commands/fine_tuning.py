@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 import numpy as np
 
-from .. import driver
+from .. import copies, driver
 from ..errors import InputError, NotPackable
 from ..models import pretrained
 from ..targets import attention_options, gpu_options
@@ -32,6 +32,17 @@ _RATES = {"sft": (2e-5, 2e-4), "dpo": (1e-6, 1e-5)}
 
 def run(argv: Sequence[str]) -> NoReturn:
     request = train_request.parse(argv)
+    rank, size = driver.find_copies()
+    if size > 1 and not request.given.get("hosts"):
+        same = copies.texts_of(vars(request.own) | request.given | {"passed": ""})
+        copies.run_once(["train", *argv], same, request.given.get("host_timeout"))
+    if rank:
+        copies.refuse_hosts(rank, size)
+    with copies.working():
+        _train(request)
+
+
+def _train(request: TrainRequest) -> NoReturn:
     own, given = request.own, request.given
     options = {"config": own.config} if own.config else {}
     try:
@@ -82,11 +93,13 @@ def run(argv: Sequence[str]) -> NoReturn:
             "note: nothing is rehearsed, because the samples are at the sites"
         )
         own.rehearse = False
-    if given.get("restart") or not any(checkpoints.glob("step-*")):
+    if given.get("restart") or not any(checkpoints.glob("step-*/index.json")):
         model, data = Path(words[0]), Path(words[1].removeprefix("--data="))
         _check_step(own, model, data, chosen | given)
     driver.become_training(
-        [*words, f"--run-dir={directory}", *request.words], options | chosen
+        [*words, f"--run-dir={directory}", *request.words],
+        options | chosen,
+        copies.environment(),
     )
 
 

@@ -65,13 +65,13 @@ def _reduce_storage(storage: torch.UntypedStorage) -> tuple[Any, ...]:
     return operator.methodcaller("untyped_storage"), (tensor,)
 
 
-def dump(value: Any, file: BinaryIO) -> None:
+def dump(value: Any, file: BinaryIO, for_workers: bool = True) -> None:
     """Like cloudpickle.dump, but equal values give equal bytes.
 
     `file.write` also gets buffers that are not `bytes`.
     """
     # Any function might call .cuda(). Counting devices does not start CUDA.
-    if torch.cuda.device_count():
+    if for_workers and torch.cuda.device_count():
         set_up = _Call(redirect.keep_worker_on_host)
         value = _Call(operator.itemgetter(1), (set_up, value))
     _HostPickler(file, protocol=5).dump(value)

@@ -134,9 +134,12 @@ def check_padding(export: Export) -> str:
 
 
 def check_joining(export: Export) -> None:
-    """Warns if a step is not the mean of the batches that a loop accumulates."""
-    data, paths = export.data, export.recipe.paths
-    if not data.batch or export.script.extent.batch == data.batch:
+    """Warns if a step is not the mean of the batches that a loop accumulates.
+
+    DDP also takes such a mean, over its processes.
+    """
+    data, paths, script = export.data, export.recipe.paths, export.script
+    if not data.batch or (script.extent.batch == data.batch and script.replicas == 1):
         return
     losses = _Losses(export)
 
@@ -153,7 +156,11 @@ def check_joining(export: Export) -> None:
     except SkippedError as error:
         warnings.warn(f"joining batches is not tested: {error}", stacklevel=2)
         return
-    if losses.differ(apart, joined):
+    # Each rank's own batch norm is as under DDP, but not here; a sum still shows.
+    is_excused = export.options.get("batch_norm") == "local" and (
+        script.extent.batch == data.batch and abs(joined) < 1.5 * abs(apart)
+    )
+    if losses.differ(apart, joined) and not is_excused:
         warnings.warn(
             "a step takes the loss of its batches together, which differs from "
             f"the mean of their losses ({joined:.6g} for {apart:.6g}), as with "

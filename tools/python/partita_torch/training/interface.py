@@ -11,16 +11,18 @@ import torch
 from .. import driver
 from ..devices.host import on_host
 from ..errors import InputError
-from . import lightning, wrappers
+from . import ddp, lightning, wrappers
 from .binding import Loss
 from .call import Call
 from .callbacks import Callback, Callbacks
+from .handover import Objects
 from .optimization import Optimization, as_list
 from .padding import Wishes
 from .resumption import has_run_as_wrapped
 from .schedulers import Scheduler
 from .script import Script
 from .step_export import refuse_meta
+from .teams import Team
 
 
 def train(
@@ -51,6 +53,9 @@ def train(
     resumes the run. After a finished run, a call starts a new one from the
     module's weights, unless `run_dir` names the old one.
 
+    Under torchrun or Slurm, the calls in all copies of the script become one run.
+    Copy 0 calls the callbacks, and the objects of each copy get the result.
+
     Args:
         module: It is exported as `export` does it. This and the other objects
             may be on a GPU, and inside the wrappers of Accelerate or DDP.
@@ -58,7 +63,7 @@ def train(
             `forward` and then the target, or a dict of these. With `step`, it is
             any nesting of tuples, lists, dicts and dataclasses. Or it is a
             DataLoader, a stream or another iterable of batches, whose batch is
-            that of all ranks together.
+            that of all ranks together, or with a DistributedSampler of one copy.
         loss: A name that `--loss` takes, or a function of the module's output and
             the target. It returns the loss, or a dict with "loss" and metrics.
             Default: "cross_entropy".
@@ -124,7 +129,7 @@ def train(
         options.setdefault("eval_every", "epoch")
 
     # The door: nothing behind it knows a wrapper or a GPU.
-    wrappers.refuse_several_processes()
+    team = Team(resolved.copies, options)
     inner = wrappers.inner_module(module)
     if inner is not module and has_run_as_wrapped(module, options):
         inner = module
@@ -140,21 +145,26 @@ def train(
         and "loss" not in options
         and lightning.has_training_step(inner)
     )
-    loss = _choose_loss(loss, bool(step) or is_lightning, options)
-    code = {"module": module, "step": step, "loss": loss}
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(wrappers.bypassed(code, steppers))
-        others = {"optimizers": optimizers, "schedulers": steppers}
-        data = {"data": dataset, "eval_data": eval_data}
-        placement = stack.enter_context(on_host(code | others | data))
+    chosen_loss = _choose_loss(loss, bool(step) or is_lightning, options)
+    code = {"module": module, "step": step, "loss": chosen_loss}
+    replicas = ddp.replicas_of(dataset) if team.size > 1 else 1
+    if team.has_group:
+        ddp.require_sampler(dataset)
+        options |= ddp.batch_norm_options(inner, options, keep_modes)
+
+    def work() -> dict[str, Any]:
+        nonlocal optimizers, schedulers
+        loaders = [dataset, eval_data]
+        if team.size > 1:
+            loaders = [ddp.joined(each, team.size) for each in loaders]
         accumulation = wrappers.accumulation_of(given)
         steps = None if "batch" in options else options.get("steps")
         script = Script(
             inner,
             module,
-            dataset,
-            eval_data,
-            loss,
+            loaders[0],
+            loaders[1],
+            chosen_loss,
             step,
             callbacks,
             Wishes(max_length, pad_values, steps and steps * accumulation),
@@ -162,6 +172,7 @@ def train(
             placement,
             options,
             accumulation,
+            replicas=replicas,
         )
         if is_lightning:
             script.step = lightning.step_of(inner, script.progress)
@@ -182,6 +193,13 @@ def train(
             bool(on_epoch_end) or any(x.counts_epochs for x in schedulers)
         )
         return Call(script, keywords, resolved, rehearse).run()
+
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(wrappers.bypassed(code, steppers))
+        others = {"optimizers": optimizers, "schedulers": steppers}
+        data = {"data": dataset, "eval_data": eval_data}
+        placement = stack.enter_context(on_host(code | others | data))
+        return team.run(work, Objects(code, [*optimizers, *steppers]), dataset)
 
 
 def _choose_loss(

@@ -3,8 +3,6 @@
 """Runs `partita train` beside the script, and passes signals on to it."""
 
 import contextlib
-import ctypes
-import functools
 import itertools
 import os
 import re
@@ -17,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from typing import IO, Any
 
-from .. import driver
+from .. import copies, driver
 
 _PAUSED = 3
 
@@ -42,14 +40,6 @@ def _lines_of(
         else:
             yield unread.decode(errors="replace")
             return
-
-
-def _stopping_with_parent() -> Callable[[], object]:
-    """The run of a script that is killed saves, and leaves it to the next."""
-    set_death_signal = 1
-    return functools.partial(
-        ctypes.CDLL(None).prctl, set_death_signal, int(signal.SIGTERM)
-    )
 
 
 @contextlib.contextmanager
@@ -88,7 +78,8 @@ def _environment() -> dict[str, str]:
         "PARTITA_APPENDED_PATH": os.pathsep.join(appended),
         "PARTITA_PYTHON": sys.executable,
     }
-    return defaults | os.environ | {"PYTHONPATH": os.pathsep.join(own)}
+    path = {"PYTHONPATH": os.pathsep.join(own)}
+    return defaults | os.environ | path | copies.environment()
 
 
 def run_training(
@@ -116,7 +107,7 @@ def run_training(
             errors="replace",
             env=_environment(),
             start_new_session=True,
-            preexec_fn=_stopping_with_parent(),
+            preexec_fn=copies.stopping_with_parent(),
         ) as process,
         _passing_on_sigterm(process),
     ):

@@ -127,9 +127,11 @@ class Run:
 
     def last_checkpoint(self, folder: Any = None) -> Path | None:
         """`folder` is that of the option `checkpoint`, if it is given."""
-        found = Path(folder or self.directory / "checkpoints").glob(
+        steps = Path(folder or self.directory / "checkpoints").glob(
             "step-*[0-9]"
         )
+        # In a bucket, a killed run may leave a folder without a valid index.
+        found = (each for each in steps if _read(each / "index.json"))
         return max(found, key=lambda x: (len(x.name), x.name), default=None)
 
     def folder_of(self, name: str) -> Path:

@@ -37,6 +37,8 @@ class Script:
     options: dict[str, Any]
     accumulation: dataclasses.InitVar[int]
     objects: Optimization | None = None
+    # A batch has the samples of so many processes of a script for DDP.
+    replicas: int = 1
 
     def __post_init__(self, accumulation: int) -> None:
         self.data = self._open_data()

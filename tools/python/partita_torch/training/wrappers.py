@@ -10,7 +10,6 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-import torch
 from torch import nn
 
 from ..errors import InputError
@@ -86,18 +85,6 @@ def accumulation_of(objects: list[Any]) -> int:
         if _is_from(state, *kind):
             return int(state.num_steps)
     return 1
-
-
-def refuse_several_processes() -> None:
-    distributed = torch.distributed
-    if not (distributed.is_available() and distributed.is_initialized()):
-        return
-    if (size := distributed.get_world_size()) > 1:
-        raise InputError(
-            f"the script runs in {size} processes, and each would start a run "
-            f"of its own; start it once with python, and give ranks={size} or "
-            "hosts="
-        )
 
 
 @contextlib.contextmanager

@@ -1,0 +1,33 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""A script for DDP under torchrun, with a copy for each rank of one host."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.requires("mpi", "not-sanitized")
+
+
+@pytest.mark.parametrize(
+    "cases",
+    ["loop refusals", pytest.param("stops", marks=pytest.mark.full)],
+)
+def test_ddp_script(cases, monkeypatch):
+    monkeypatch.setenv("GLOO_SOCKET_IFNAME", "lo")
+    torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone"]
+    script = Path(__file__).with_name("ddp_script.py")
+    words = (
+        "--local-addr=127.0.0.1",
+        "--nproc-per-node=2",
+        script,
+        *cases.split(),
+    )
+    done = subprocess.run([*torchrun, *words], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    if "loop" in cases:
+        assert done.stdout.count("follows its loop") == 2
+        assert done.stdout.count("rehearsed 2 steps") <= 1
+        assert done.stdout.count("2 ranks as processes") == 1

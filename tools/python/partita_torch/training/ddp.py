@@ -1,0 +1,154 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Keeps the meaning of a script for DistributedDataParallel in one run."""
+
+import contextlib
+import copy
+import secrets
+import socket
+from collections.abc import Iterator, Mapping
+from typing import Any
+from unittest import mock
+
+import cloudpickle  # type: ignore[import-untyped]
+import torch
+from torch import distributed, nn
+from torch.utils.data import DataLoader
+
+from ..errors import InputError
+from ..exporting.torch_internals import BatchNorm
+from ..workers import replicas
+
+# Workers need no package of Partita.
+cloudpickle.register_pickle_by_value(replicas)
+
+_COLLECTIVES = (
+    "allreduce",
+    "allreduce_coalesced",
+    "allgather",
+    "_allgather_base",
+    "alltoall",
+    "alltoall_base",
+    "broadcast",
+    "gather",
+    "recv",
+    "reduce",
+    "reduce_scatter",
+    "_reduce_scatter_base",
+    "scatter",
+    "send",
+)
+
+
+def process_group() -> tuple[int, int]:
+    """Returns the rank and the size of the script's process group."""
+    if not (distributed.is_available() and distributed.is_initialized()):
+        return 0, 1
+    return distributed.get_rank(), distributed.get_world_size()
+
+
+def variables_of_group() -> dict[str, str]:
+    """Returns torchrun's variables for a group that it has not started."""
+    rank, size = process_group()
+    everyone: list[Any] = [None] * size
+    own = socket.gethostname(), secrets.token_hex(8)
+    distributed.all_gather_object(everyone, own)
+    host, job = everyone[0]
+    return {
+        "RANK": str(rank),
+        "WORLD_SIZE": str(size),
+        "LOCAL_WORLD_SIZE": str(sum(name == host for name, _ in everyone)),
+        "MASTER_ADDR": host,
+        "MASTER_PORT": "0",
+        "TORCHELASTIC_RUN_ID": job,
+        "PARTITA_COPIES": "",
+    }
+
+
+def replicas_of(data: Any) -> int:
+    """Returns for how many processes a DataLoader's sampler divides the data."""
+    batches = data.batch_sampler if isinstance(data, DataLoader) else None
+    for each in batches, getattr(batches, "sampler", None):
+        if hasattr(each, "rank") and (
+            count := getattr(each, "num_replicas", 0)
+        ):
+            return int(count)
+    return 1
+
+
+def joined(loader: Any, size: int) -> Any:
+    """Returns a loader whose batch is that of `size` copies together."""
+    if (count := replicas_of(loader)) == 1:
+        return loader
+    if count != size:
+        raise InputError(
+            f"a sampler is for {count} replicas, and the script runs in {size} "
+            "processes; leave out its num_replicas"
+        )
+    whole = copy.copy(loader)
+    # A DataLoader refuses assignments to these.
+    vars(whole).update(
+        batch_sampler=replicas.JoinedBatches(loader.batch_sampler, count),
+        batch_size=None,
+        sampler=range(len(loader.dataset)),
+    )
+    return whole
+
+
+def require_sampler(data: Any) -> None:
+    """Without one, nothing tells which samples the other processes would draw."""
+    if isinstance(data, DataLoader) and replicas_of(data) == 1:
+        raise InputError(
+            f"the script runs in {process_group()[1]} processes, and its "
+            "batches come from no DistributedSampler; give the DataLoader one, "
+            "or give the whole Dataset and the batch of all processes as batch="
+        )
+
+
+def batch_norm_options(
+    module: nn.Module, options: Mapping[str, Any], keep_modes: bool
+) -> dict[str, Any]:
+    """Under DDP, a plain batch norm sees only the samples of its process."""
+    norms = [x for x in module.modules() if isinstance(x, BatchNorm)]
+    plain = [x for x in norms if not isinstance(x, nn.SyncBatchNorm)]
+    modes = [(x, x.training) for x in module.modules()]
+    if not keep_modes:
+        module.train()
+    active = [x for x in plain if x.training]
+    for each, mode in modes:
+        each.training = mode
+    if "batch_norm" in options or not active:
+        return {}
+    if len(active) < len(norms):
+        raise InputError(
+            "under DDP, some of the module's batch norms would see only their "
+            "process's samples, and others are frozen or synchronized; convert "
+            "all by SyncBatchNorm.convert_sync_batchnorm, or pass "
+            'batch_norm="file" for the statistics of the whole batch'
+        )
+    is_placed = options.keys() & {"ranks", "grid", "layout", "plan"}
+    ranks = {} if is_placed else {"ranks": process_group()[1]}
+    return {"batch_norm": "local", **ranks}
+
+
+@contextlib.contextmanager
+def without_collectives() -> Iterator[None]:
+    """The other processes wait in train(), so a collective would never end."""
+
+    def refuse(*_: Any, **__: Any) -> None:
+        raise InputError(
+            "the step or a callback calls a collective of torch.distributed, but "
+            "only process 0 runs them, with the samples and the metrics of all; "
+            "remove that call"
+        )
+
+    group = distributed.ProcessGroup
+    refusals = {name: refuse for name in _COLLECTIVES if hasattr(group, name)}
+    with (
+        mock.patch.multiple(group, **refusals),  # type: ignore[call-overload]
+        mock.patch.object(
+            group, "barrier", lambda *_, **__: torch.futures.collect_all([])
+        ),
+        mock.patch.object(nn.SyncBatchNorm, "forward", BatchNorm.forward),
+    ):
+        yield
