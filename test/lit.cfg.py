@@ -113,9 +113,12 @@ if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
 for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish", "chromium",
                 "rsync", "slurmctld", "ssh-keygen", "vde_switch", "wirefilter",
-                "debootstrap", "git"]:
+                "debootstrap", "git", "tcsh"]:
     if shutil.which(program):
         config.available_features.add(program)
+if os.access("/dev/fuse", os.W_OK) and os.path.exists(
+        "/usr/lib/python3/dist-packages/fusepy.py"):
+    config.available_features.add("fuse")
 
 nvcc = shutil.which("nvcc") or shutil.which("nvcc", path="/usr/local/cuda/bin")
 if nvcc:

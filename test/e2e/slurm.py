@@ -136,8 +136,8 @@ def launches(setting: Setting) -> None:
 
 def job_script() -> str:
     """That of the manual, for two CPU tasks that never finish by themselves."""
-    page = (HERE.parents[1] / "docs" / "guide" / "clusters.md").read_text()
-    script = page.split("\n## Slurm\n")[1].split("```sh\n")[1].split("```")[0]
+    page = (HERE.parents[1] / "docs" / "reference" / "schedulers.md").read_text()
+    script = page.split("\n## A compiled program under Slurm\n")[1].split("```sh\n")[1].split("```")[0]
     for pattern, replacement in (
             ("--nodes=.*", "--ntasks=2 --cpus-per-task=1"),
             ("--data data --epochs 90",

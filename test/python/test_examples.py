@@ -29,6 +29,8 @@ COMMANDS = re.findall(r"\| `(.*)` \|", manual.EXAMPLES.read_text())
     *SERVED,
     CHATS,
     ASK,
+    _,
+    _,
     PREFERENCES,
     UNET,
     GPT,

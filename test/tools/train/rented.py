@@ -8,6 +8,7 @@ The hosts of hosts.py have a real sshd, and names that only ssh knows.
 import json
 import os
 import shutil
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -38,8 +39,8 @@ class Rented(Hosts):
             "ip", "netns", "exec", self.name(host), *command.split()
         )
 
-    def boot(self, host):
-        settings = f"AuthorizedKeysFile={self.folder}/key.pub PidFile=none StrictModes=no UsePAM=yes"
+    def boot(self, host, more=""):
+        settings = f"AuthorizedKeysFile={self.folder}/key.pub PidFile=none StrictModes=no UsePAM=yes {more}"
         options = " ".join(f"-o{each}" for each in settings.split())
         sshd = f"/usr/sbin/sshd -f/dev/null -h{self.folder}/key -E{self.folder}/log{host} {options}"
         network.run(self.ssh, self.address(host), sshd)
@@ -146,6 +147,89 @@ def goes_on_while_home_is_offline():
             hosts.shape("1gbit")
             said = finish(job, [])
     assert "restart" not in said and said.count("samples per step") == 1, said
+
+
+def command(*words, code=0):
+    done = subprocess.run(
+        ["partita", *map(str, words)], capture_output=True, text=True
+    )
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+def abandon(hosts, *flags):
+    """The launcher goes offline and is switched off. Returns the job's steps."""
+    with hosts.run_on("a,b", *FOREVER, "--search", "off", *flags) as job:
+
+        def steps():
+            files = hosts.disk(1).glob("remote/*/outputs/metrics/*.jsonl")
+            return sum(each.read_text().count('"loss"') for each in files)
+
+        before = steps()
+        job.until(lambda: steps() > before + 20)
+        hosts.shape("2mbit")
+        assert "running   under process" in command("status", f"./{RUN}")
+        hosts.unplug(0)
+        network.end_processes(hosts.name(0))
+    hosts.plug(0)
+    hosts.shape("1gbit")
+    return steps()
+
+
+def job_outlives_its_launcher():
+    def at_home(*words):
+        prefix = "ip", "netns", "exec", hosts.name(0), "partita"
+        return network.run(*prefix, *words)
+
+    with Rented() as hosts:
+        reached = abandon(hosts)
+        assert "running   on a, b at step" in at_home("status", f"./{RUN}")
+        shutil.copytree(RUN, "copy", symlinks=True)
+        assert "found" not in at_home("stop", "copy")
+        assert "running   on a, b" in at_home("status", f"./{RUN}")
+        os.rename(RUN, "moved")
+        assert "stopped   after step" in at_home("stop", "moved")
+        os.rename("moved", RUN)
+        assert checkpoint() >= reached and not runs.ranks()
+
+        reached = abandon(hosts)
+        with hosts.run_on("b", *ENDLESS) as job:
+            job.until(lambda: checkpoint() >= reached)
+            advances(job)
+            assert "stopped   after step" in command("stop", f"./{RUN}")
+            job.ends(143, "the run's earlier job on a, b")
+    assert runs.metric("step") == list(range(1, checkpoint() + 1))
+
+
+def sites_outlive_their_launcher():
+    flags = "--sync", "diloco", "--mix-every", 4
+    with Rented() as hosts:
+        reached = abandon(hosts, *flags)
+        with hosts.run_on("a,b", *ENDLESS, *flags) as job:
+            job.until(lambda: "resum" in job.said())
+            job.process.terminate()
+            job.ends(143, "the run's earlier job on a, b")
+    assert checkpoint() >= reached
+
+
+def ordinary_logins():
+    """The hosts' shells greet and are no sh, and the config starts a program."""
+    with Rented() as hosts:
+        for host, shell in (1, "tcsh"), (2, "fish"):
+            login = runs.write_script(
+                hosts.folder / f"shell{host}",
+                f'printf Welcome; exec {shell} -c "$SSH_ORIGINAL_COMMAND"',
+            )
+            network.end_processes(hosts.name(host))
+            hosts.boot(host, f"ForceCommand={login}")
+        config = hosts.folder / "config"
+        config.write_text("RemoteCommand tmux\nRequestTTY force\n" + config.read_text())
+        with hosts.run_on("a,b", *SHORT) as job:
+            job.ends(0, "2 ranks as processes")
+        Path(hosts.disk(1), "file").touch()
+        flags = "--remote-dir", Path("file/below").resolve(), "--hosts", "a"
+        with hosts.job(*SHORT, "--ssh", f"ssh -F {config}", *flags) as job:
+            assert "password" not in job.ends(1, "Not a directory")
 
 
 def copy_resumes():
