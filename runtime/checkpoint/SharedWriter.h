@@ -51,7 +51,7 @@ public:
     /// See NewFile::commit.
     bool syncs;
     /// If set, nobody reads the file's directory before that is complete.
-    bool isInDraft;
+    bool isInDraft = false;
   };
 
   /// Writes a file on rank 0, together with the other ranks, and returns its

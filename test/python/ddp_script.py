@@ -27,7 +27,7 @@ torch.manual_seed(RANK)
 START = nn.Sequential(
     nn.Linear(6, 8, bias=False), nn.BatchNorm1d(8), nn.Tanh(), nn.Linear(8, 3)
 )
-EPOCHS = 2
+FIRST_EPOCH, EPOCHS = 3, 2
 
 
 def objects():
@@ -61,7 +61,7 @@ def loop():
     theirs = model, loader, optimizer, scheduler = objects()
     losses = []
     for epoch in range(EPOCHS):
-        loader.sampler.set_epoch(epoch)
+        loader.sampler.set_epoch(FIRST_EPOCH + epoch)
         for batch in loader:
             optimizer.zero_grad()
             (loss := step(model, batch)).backward()
@@ -71,6 +71,7 @@ def loop():
             losses.append(loss.item() / distributed.get_world_size())
 
     ours, calls = objects(), []
+    ours[1].sampler.set_epoch(FIRST_EPOCH)
 
     def on_epoch_end(_, metrics):
         distributed.barrier()
@@ -98,6 +99,9 @@ def refusals():
     shard = TensorDataset(*DATA[RANK::2])
     with pytest.raises(RuntimeError, match="has data that begin with"):
         train(model, shard, optimizer, scheduler, batch=8)
+    loader = DataLoader(shard, 4, sampler=DistributedSampler(shard))
+    with pytest.raises(RuntimeError, match="needs the whole data set"):
+        train(model, loader, optimizer, scheduler)
 
 
 def stops():

@@ -39,7 +39,8 @@ std::optional<int> Command::parse(const Words &words) {
 }
 
 int fail(const llvm::Twine &message) {
-  llvm::errs() << "partita: error: " << message << '\n';
+  // One write keeps the line whole among those of other processes.
+  llvm::errs() << ("partita: error: " + message + "\n").str();
   return kFailure;
 }
 

@@ -98,7 +98,9 @@ def survives(kills, variables):
             time.sleep(draw.uniform(0, 0.05))
             job.kill()
             assert not (said := job.stderr.read()), said
-            assert not before or b"after step %d\n" % before in job.stdout.read()
+            assert (
+                not before or b"after step %d\n" % before in job.stdout.read()
+            )
         assert max(finished_steps()) >= seen
         halves += any(Path("bucket/run").glob("step-*/.incomplete"))
     print(f"{halves} of {kills} kills have left half a checkpoint")

@@ -153,6 +153,7 @@ def names_the_copy_at_fault():
             job.ends(1, "copy 1 of 3 did not reach TCP port")
         alone.ends(1, "did not find copy 0 on 10.77.0.4")
         pods.copy(1, [0, 1], "--hosts", "a").ends(2, "this is copy 1 of 2")
+        pods.copy(1, [0, 1], RANK=2).ends(2, "RANK: found 2")
         assert not RUN.exists()
         for job in pods.copies([0, 1], "--data", "missing"):
             job.ends(1, "error: ")
@@ -167,7 +168,9 @@ def lost_copy_ends_all():
             jobs = pods.copies([0, 1], *FOREVER, "--checkpoint-every", 20)
             advances(jobs[0])
             network.end_processes(pods.name(lost))
-            assert "Segm" not in jobs[1 - lost].ends(1, "has ended or is cut off")
+            assert "Segm" not in jobs[1 - lost].ends(
+                1, "has ended or is cut off"
+            )
             pods.await_idle(0, 1)
 
 

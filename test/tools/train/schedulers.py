@@ -17,7 +17,9 @@ from pathlib import Path
 
 import numpy as np
 import runs
+import yaml
 from copies import EXAMPLES, Pods, expect_unbroken, hosts_of_ranks
+from huggingface_hub import constants, snapshot_download
 from runs import RUN, checkpoint
 from safetensors.numpy import load_file
 
@@ -128,6 +130,14 @@ def first_job_is_requeued():
     for name in "chats.yaml", "chats.jsonl":
         shutil.copy(EXAMPLES / name, name)
     del os.environ["CXX"]
+    # The nodes have no route to the Hub.
+    model = yaml.safe_load(Path("chats.yaml").read_text())["model"]
+    snapshot_download(model, allow_patterns=["*.json", "model.safetensors"])
+    os.environ.update(HF_HOME=constants.HF_HOME, HF_HUB_OFFLINE="1")
+    runs.write_script(
+        "partita-torch", f'exec "{sys.executable}" -m partita_torch "$@"'
+    )
+    os.environ["PATH"] += os.pathsep + os.getcwd()
     script, flags = EXAMPLES / "train.sbatch", ["--search", "off"]
     with Slurm() as slurm:
         job = slurm.submit(

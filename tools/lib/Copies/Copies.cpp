@@ -21,6 +21,10 @@ Outcome takePart(const Request &request, Work &work) {
   if (launch.launcher == "mpirun")
     return {kUsage, "mpirun has started several copies of this command, which "
                     "starts its ranks itself; start it once, with --hosts"};
+  if (launch.rank < 0 || launch.rank >= launch.size)
+    return {kUsage, llvm::formatv("RANK: found {0}, expected a number from 0 "
+                                  "and below the WORLD_SIZE of {1}",
+                                  launch.rank, launch.size)};
   try {
     return launch.rank == 0 ? lead(request, work) : follow(request);
   } catch (const launch::Interrupted &) {

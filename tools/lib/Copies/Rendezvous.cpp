@@ -97,8 +97,6 @@ std::string objectionTo(const Message &hello, int number,
     return llvm::formatv("{0} is one of {1}, and copy 0 one of {2}; give all "
                          "the same WORLD_SIZE",
                          who, hello[size], request.launch.size);
-  if (number < 1 || number >= request.launch.size)
-    return who + " has a RANK beyond WORLD_SIZE";
   if (auto twin = joined.find(number); twin != joined.end())
     return who + " has the same number as one on " + twin->second.host +
            "; give each its own RANK";
@@ -156,10 +154,11 @@ void awaitFollowers(const Request &request, Followers &joined) {
     if (secondsSince(start) > seconds && !objection.empty())
       break;
     if (secondsSince(start) > seconds)
-      throw Error(llvm::formatv("{0} did not reach TCP port {1} of {2} within "
-                                "{3:F0} s. See its output{4}",
-                                describeMissing(launch.size, joined),
-                                gate.port(), hostName(), seconds, kAdvice));
+      throw Error(llvm::formatv(
+          "{0} did not reach TCP port {1} of {2} within "
+          "{3:F0} s. See its output, and that each copy has its own RANK{4}",
+          describeMissing(launch.size, joined), gate.port(), hostName(),
+          seconds, kAdvice));
     if (secondsSince(start) > kSecondsOfSilentWait &&
         !std::exchange(hasSaid, true))
       note(llvm::formatv("for {0}, at most {1:F0} s",
@@ -176,10 +175,11 @@ void awaitFollowers(const Request &request, Followers &joined) {
             proofOf(launch, "follower", arrival->greeting[1]))
       continue;
     const Message &hello = arrival->message;
+    int number = 0;
+    if (!llvm::to_integer(hello[rank], number) || number < 1)
+      continue;
     arrival->peer.send({proofOf(launch, "leader", hello[nonce])});
     arrival->peer.limitSilence(request.timeout);
-    int number = 0;
-    llvm::to_integer(hello[rank], number);
     if (objection.empty()) {
       objection = objectionTo(hello, number, request, joined);
       if (!objection.empty())

@@ -112,6 +112,9 @@ std::string MpiJob::scriptOfHead() const {
       command.insert(command.begin() + 1, {"-u", name.str()});
     else if (name.contains("_MCA_"))
       command.emplace_back(*each);
+  // The copies say themselves why a job has ended.
+  if (host.isCopy)
+    command.emplace_back("OMPI_MCA_orte_execute_quiet=1");
   // This is how the mpirun of Open MPI 5 makes prterun read its options.
   command.emplace_back("PRTE_MCA_schizo_proxy=ompi");
   Words start = host.isLocal ? Words{mpi.mpirun} : toolOn(host, mpi.starter);

@@ -51,6 +51,9 @@ class Team:
             with copies.working():
                 return work()
         same = [*copies.texts_of(self._options), *_describe(objects, data)]
+        # Copies that have samples of their own would train on those of copy 0.
+        if self._options.get("strict", True):
+            same.append(f"data that begin with #{_digest_of_start(data)[:8]}")
         with Inbox.create() as inbox:
             join = copies.Join(
                 same,
@@ -69,6 +72,11 @@ class Team:
                 raise
             code, error = join.end(code)
         # A copy that is lost has stopped the run as a signal would.
+        if "data that begin with" in error:
+            error += (
+                ". Only the data of copy 0 are read, so each copy needs the whole "
+                "data set, and random data need a seed; strict=False goes on"
+            )
         if error and not isinstance(result, dict | Exception):
             raise RuntimeError(error)
         if isinstance(result, BaseException):
@@ -163,12 +171,11 @@ def _describe(objects: Objects, data: Any) -> Iterator[str]:
         yield f"{len(samples)} samples"
     if is_loader and data.batch_size:
         yield f"batches of {data.batch_size}"
-    # A script that takes a shard by itself would train on that of copy 0 alone.
-    if ddp.replicas_of(data) == 1:
-        yield f"data that begin with #{_digest_of_start(data)[:8]}"
 
 
 def _digest_of_start(data: Any) -> str:
+    if ddp.replicas_of(data) > 1:
+        data = data.dataset
     # Copy 0 reports what is wrong with the data.
     with contextlib.suppress(Exception), keeping_globals():
         is_loader = isinstance(data, DataLoader)

@@ -19,12 +19,14 @@ class JoinedBatches:
                 each.sampler = copy.copy(each.sampler)
             self._ranked.append(each if hasattr(each, "rank") else each.sampler)
             self._ranked[-1].rank = rank
+        # A script that calls train() for each epoch has set this.
+        self._first_epoch = getattr(self._ranked[0], "epoch", 0)
         self.drop_last = getattr(batches, "drop_last", False)
 
     def set_epoch(self, epoch: int) -> None:
         for each in self._ranked:
             if hasattr(each, "set_epoch"):
-                each.set_epoch(epoch)
+                each.set_epoch(self._first_epoch + epoch)
 
     def __len__(self) -> int:
         return min(map(len, self._replicas))
