@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Makes one call of train() of those in all copies of a script."""
+"""Turns the calls of train() in all copies of a script into one run."""
 
 import contextlib
 import os
@@ -71,12 +71,12 @@ class Team:
                 join.end(1)
                 raise
             code, error = join.end(code)
-        # A copy that is lost has stopped the run as a signal would.
         if "data that begin with" in error:
             error += (
                 ". Only the data of copy 0 are read, so each copy needs the whole "
                 "data set, and random data need a seed; strict=False goes on"
             )
+        # A copy that is lost has stopped the run as a signal would.
         if error and not isinstance(result, dict | Exception):
             raise RuntimeError(error)
         if isinstance(result, BaseException):
@@ -162,9 +162,7 @@ def _describe(objects: Objects, data: Any) -> Iterator[str]:
     yield f"the module {type(module).__name__} #{digest_of(names)[:8]}"
     for each in objects.others:
         rates = [x.get("lr") for x in getattr(each, "param_groups", ())]
-        yield f"a {type(each).__name__}" + f" with lr {rates}"[:100] * bool(
-            rates
-        )
+        yield f"a {type(each).__name__} {rates or ''}"[:100].strip()
     is_loader = isinstance(data, DataLoader)
     samples = data.dataset if is_loader else data
     with contextlib.suppress(TypeError):
