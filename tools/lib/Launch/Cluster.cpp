@@ -314,8 +314,11 @@ void Cluster::waitOutOutage() {
   bool isOffline = false;
   for (auto start = std::chrono::steady_clock::now(); !hearsAny();
        sleepBriefly()) {
+    // A signal must not keep the last checkpoint from hosts that do answer.
+    if (secondsSince(start) <= kDoubtSeconds)
+      continue;
     throwIfInterrupted();
-    if (secondsSince(start) > kDoubtSeconds && !std::exchange(isOffline, true))
+    if (!std::exchange(isOffline, true))
       options.say("waiting", "no host answers; if only this one is offline, "
                              "the job goes on without it");
   }
