@@ -89,7 +89,8 @@ def test_products(h):
 
 
 @forms(full="cpu cuda")
-def test_more_products(h):
+def test_more_products(h, monkeypatch):
+    monkeypatch.setenv("PARTITA_EMULATION_DEVICES", "12")
     expect_resumed_training(
         h,
         {
