@@ -78,13 +78,9 @@ int report(const copies::Outcome &outcome) {
   return outcome.exitCode;
 }
 
-int execute(Words command) {
-  std::vector<char *> argv;
-  for (std::string &word : command)
-    argv.push_back(word.data());
-  argv.push_back(nullptr);
-  execvp(argv[0], argv.data());
-  return fail("cannot run '" + command.front() + "': " + std::strerror(errno));
+int execute(const Words &command) {
+  launch::execute(command);
+  return kFailure;
 }
 
 /// Scripts often give these options to one copy only, or let them differ.

@@ -158,10 +158,10 @@ Outcome Leader::run(Work &work) {
     if (std::optional<int> code = work.poll()) {
       if (!loss.empty() && *code != kSuccess)
         return {kFailure, loss};
+      if (*code >= 0)
+        return {*code};
       // Work that has yet to handle signals is killed by them.
-      return {isStopping && *code < 0 ? 128 + SIGTERM
-              : *code < 0             ? kFailure
-                                      : *code};
+      return {isStopping ? 128 + SIGTERM : kFailure};
     }
     if (std::optional<Gate::Arrival> asked = sessions.next())
       passOnSession(asked->message);

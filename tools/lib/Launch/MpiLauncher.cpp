@@ -161,11 +161,12 @@ void MpiLauncher::warnOfCheckpointsElsewhere() {
     if (int64_t step = 0;
         llvm::to_integer(llvm::StringRef(newest).split('-').second, step, 10) &&
         step > own)
-      training.warn(llvm::formatv(
-          "host {0} has a checkpoint of step {1} in '{2}', but this host's "
-          "count, so the run starts after step {3}; put --checkpoint on a disk "
-          "or in a bucket that all nodes have",
-          host.name, step, folder, own));
+      training.warn(llvm::formatv("host {0} has a checkpoint of step {1} in "
+                                  "'{2}', but only those on this host "
+                                  "are used, so the run starts after step {3}; "
+                                  "put --checkpoint on a disk "
+                                  "or in a bucket that all nodes have",
+                                  host.name, step, folder, own));
   }
 }
 

@@ -44,7 +44,8 @@ struct Network {
 
 /// Connects every host to every other as Open MPI will, and notes their
 /// interfaces. With `measures`, it also times the links, one after the other.
-/// With `takesAnyPort`, the hosts listen as mpirun does, rather than as ranks.
+/// It tries the low ports on which ranks listen, or with `takesAnyPort` high
+/// ones, such as the kernel gives to mpirun.
 Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures,
                      bool takesAnyPort = false);
 

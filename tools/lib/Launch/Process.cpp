@@ -21,7 +21,7 @@
 
 namespace partita::launch {
 
-static int execute(Words &command) {
+int execute(Words command) {
   std::vector<char *> argv;
   for (std::string &word : command)
     argv.push_back(word.data());

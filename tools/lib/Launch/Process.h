@@ -62,6 +62,9 @@ private:
   std::optional<int> exitCode;
 };
 
+/// Replaces this process. If that fails, it says why and returns 127.
+int execute(Words command);
+
 /// Runs a shell script, and returns the lines that it prints.
 Words linesOf(const std::string &script);
 

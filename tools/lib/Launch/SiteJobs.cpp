@@ -40,14 +40,11 @@ SiteJobs::SiteJobs(Cluster &cluster, const HostList &placement,
     for (const HostSlots &host : hosts)
       siteOfHost[host.name] = std::to_string(number);
   Words siteOfProcess;
-  std::vector<Connection *> all;
-  for (const HostSlots &host : placement) {
+  for (const HostSlots &host : placement)
     siteOfProcess.insert(siteOfProcess.end(), host.slots,
                          siteOfHost[host.name]);
-    all.push_back(&cluster.connectionTo(host));
-  }
   if (given.size() > 1)
-    relay.emplace(all);
+    relay.emplace(cluster.connectionsTo(placement));
   auto withSites = [&](const HostSlots &host) {
     Words variables = variablesOf(host);
     if (relay)
