@@ -41,6 +41,12 @@ RunDirectory::RunDirectory(const std::string &name) {
   std::ofstream(lockOf(root)) << hostName() << ' ' << getpid() << ' ' << lock();
 }
 
+// A command that is refused must leave the run as it has found it.
+RunDirectory::~RunDirectory() {
+  std::error_code ignored;
+  std::filesystem::resize_file(lockOf(root), 0, ignored);
+}
+
 void RunDirectory::requireFitness() const {
   if (isBucketLike(scripts()) && !canHoldRun(scripts()))
     throw Error("the file system of '" + root +

@@ -50,6 +50,7 @@ class RunDirectory {
 public:
   /// Creates and locks it. Throws `Error` if another run holds the lock.
   explicit RunDirectory(const std::string &name);
+  ~RunDirectory();
   /// Throws `Error` for a mounted bucket that cannot hold a run.
   void requireFitness() const;
 
