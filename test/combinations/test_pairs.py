@@ -110,6 +110,8 @@ class Subject:
                 return f"compiler bug: exit {result.returncode} {result.stderr}"
             if result.returncode:
                 return result.stderr[max(result.stderr.find("error:"), 0) :]
+            if found := re.search("is left out: (?!the replicas).*", result.stderr):
+                return f"error: an entry {found[0]}"
         return ""
 
     def compare_with_plan(self, row):
@@ -185,8 +187,8 @@ def fixed_rows(name):
     return [row for row in rows if row["model"] == name]
 
 
-def check_model(name, seed, most_trained, most_compared):
-    """Yields what is wrong. Only so many rows train, or are planned first."""
+def check_model(name, seed, most_trained, most_compared, most_rows):
+    """Yields what is wrong. Only so many rows compile, train, or are planned first."""
     toolchains = functools.partial(toolchain_for, may_fail=False)
     subject = Subject(name)
     conflicts = [[matching(p, ALL) for p in each[1:]] for each in REFUSALS]
@@ -201,10 +203,11 @@ def check_model(name, seed, most_trained, most_compared):
     for options, message in refused:
         if problem := subject.check_refusal(options, message):
             yield problem
-    rows = fixed_rows(name) + covering.rows
-    trained = fixed_rows(name) + random.Random(seed).sample(
-        covering.rows, min(most_trained, len(covering.rows))
+    drawn = random.Random(seed).sample(
+        covering.rows, min(most_rows, len(covering.rows))
     )
+    rows = fixed_rows(name) + drawn
+    trained = fixed_rows(name) + drawn[:most_trained]
     if not getattr(subject.model, "has_reference", True):
         trained = []
     compared = random.Random(seed).sample(rows, min(most_compared, len(rows)))
@@ -236,10 +239,10 @@ def check_model(name, seed, most_trained, most_compared):
     )
 
 
-def expect_right(name, config, most_trained, most_compared):
+def expect_right(name, config, most_trained, most_compared, most_rows=sys.maxsize):
     warnings.simplefilter("ignore")
     seed = config.option.pairs_seed
-    found = check_model(name, seed, most_trained, most_compared)
+    found = check_model(name, seed, most_trained, most_compared, most_rows)
     if problems := [problem[:1500] for problem in found]:
         pytest.fail("\n".join(problems), pytrace=False)
 
@@ -248,9 +251,14 @@ def test_every_flag_is_listed():
     assert check_flags() == []
 
 
-@pytest.mark.parametrize(
-    "name", [*TRAINED, pytest.param("packed", marks=pytest.mark.full)]
-)
+@pytest.mark.parametrize("name", TRAINED)
+def test_some_pairs(name, pytestconfig, many_gpus):
+    """This is the short form of the next test."""
+    expect_right(name, pytestconfig, most_trained=1, most_compared=3, most_rows=25)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", MODELS)
 def test_pairs(name, pytestconfig, many_gpus):
     """Every pair is proven or refused, and a sample trains."""
     expect_right(name, pytestconfig, most_trained=1, most_compared=8)
