@@ -13,6 +13,7 @@
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/Kernels/Terms.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/Offload.h"
 #include "mlir/IR/OperationSupport.h"
 #include "llvm/ADT/STLExtras.h"
@@ -292,7 +293,7 @@ FailureOr<Schedule> Schedule::read(ModuleOp module) {
 
   // Classes of the same structure, in the order of their first member.
   for (unsigned c = 0; c < functions.size(); ++c) {
-    if (!functions[c][0])
+    if (!functions[c][0] && !module->hasAttr(spmd::kEvaluatesOnlyAttr))
       return schedule.classes[c].emitError("has no function of phase 'step'");
     bool isServers = schedule.classes[c].getServers();
     auto group = llvm::find_if(schedule.groups, [&](const Group &each) {

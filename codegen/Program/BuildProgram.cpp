@@ -9,6 +9,7 @@
 #include "codegen/Program/CMakeFile.h"
 #include "codegen/Program/LinkFile.h"
 #include "codegen/Program/NvccFailure.h"
+#include "codegen/Program/SourcePrinter.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/ADT/SmallVectorExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -16,6 +17,7 @@
 #include "llvm/Support/MemoryBuffer.h"
 #include "llvm/Support/Path.h"
 #include "llvm/Support/Program.h"
+#include "llvm/Support/ThreadPool.h"
 #include "llvm/Support/raw_ostream.h"
 #include "llvm/Support/xxhash.h"
 
@@ -304,26 +306,44 @@ Error buildProgram(StringRef folder, StringRef executable,
   if (!tools)
     return tools.takeError();
 
-  SmallString<128> partial, object;
+  SmallString<128> partial;
   fs::createUniquePath(executable + ".building-%%%%%%", partial,
                        /*MakeAbsolute=*/false);
-  object = partial;
-  object += ".o";
+  const std::string suffix = isCuda ? ".cu" : ".cpp";
+  std::vector<std::string> stems = {options.program}, objects;
+  while (options.program == stemOfEntry(0) &&
+         fs::exists(folder + "/" + stemOfEntry(stems.size()) + suffix))
+    stems.push_back(stemOfEntry(stems.size()));
+  for (const std::string &stem : stems)
+    objects.push_back((partial + "-" + stem + ".o").str());
 
-  // The compiler runs in the source's folder, whose name is often random and
-  // would keep ccache from knowing the program again.
-  std::vector<std::string> &compile = tools->compile;
-  append_values(compile, "-c", options.program + (isCuda ? ".cu" : ".cpp"),
-                "-o", absolute(object));
-  std::vector<std::string> link = {tools->linker, object.str().str(), "-o",
-                                   partial.str().str()};
+  // A compiler takes a gigabyte or more for a large model.
+  constexpr unsigned kMostCompilers = 8;
+  StdThreadPool compilers(hardware_concurrency(
+      std::min(hardware_concurrency().compute_thread_count(), kMostCompilers)));
+  std::vector<std::string> failures(stems.size());
+  for (size_t i = 0; i < stems.size(); ++i)
+    compilers.async([&, i] {
+      // The compiler runs in the source's folder, whose name is often random
+      // and would keep ccache from knowing the program again.
+      std::vector<std::string> compile = tools->compile;
+      append_values(compile, "-c", stems[i] + suffix, "-o",
+                    absolute(objects[i]));
+      failures[i] =
+          toString(isCuda ? runNvcc(compile, options.verbose, folder)
+                          : run(compile, options.verbose, folder).takeError());
+    });
+  compilers.wait();
+  std::vector<std::string> link = {tools->linker};
+  append_range(link, objects);
+  append_values(link, "-o", partial.str().str());
   append_range(link, tools->link);
 
-  Error error = isCuda ? runNvcc(compile, options.verbose, folder)
-                       : run(compile, options.verbose, folder).takeError();
-  if (!error)
-    error = run(link, options.verbose).takeError();
-  (void)fs::remove(object);
+  erase(failures, "");
+  Error error = failures.empty() ? run(link, options.verbose).takeError()
+                                 : fail(failures.front());
+  for (const std::string &object : objects)
+    (void)fs::remove(object);
   if (!error)
     if (std::error_code code = fs::rename(partial, executable))
       error = fail("cannot write '" + executable + "': " + code.message());

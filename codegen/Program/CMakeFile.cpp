@@ -11,6 +11,7 @@
 
 #include "codegen/Program/CMakeFile.h"
 #include "codegen/Emit/Text.h"
+#include "codegen/Program/SourcePrinter.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace llvm;
@@ -49,10 +50,12 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release)
 endif()
 )";
-  text += isCuda ? "add_executable(train train.cu)\n"
-                   "target_link_libraries(train PRIVATE PartitaRuntimeCuda)\n"
-                 : "add_executable(train train.cpp)\n"
-                   "target_link_libraries(train PRIVATE PartitaRuntimeCpu)\n";
+  text += "add_executable(train";
+  for (size_t entry = 0; entry <= options.followers.size(); ++entry)
+    text += " " + stemOfEntry(entry) + (isCuda ? ".cu" : ".cpp");
+  text += isCuda
+              ? ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCuda)\n"
+              : ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCpu)\n";
   text += "target_compile_features(train PRIVATE cxx_std_17)\n";
   if (isCuda) {
     text += "set_target_properties(train PROPERTIES CUDA_ARCHITECTURES \"";

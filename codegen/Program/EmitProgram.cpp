@@ -15,6 +15,7 @@
 #include "codegen/Program/CMakeFile.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/StageTables.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
@@ -135,6 +136,39 @@ private:
   SmallString<128> path;
 };
 
+/// Writes the source of a follower, and the values that it has for itself.
+LogicalResult writeFollower(ModuleOp module, EntryPlace place, StringRef name,
+                            const TargetPrinter &target,
+                            ArrayRef<ProgramVariable> ofLeader,
+                            NewFolder &files, WeightLinks &links) {
+  FailureOr<Schedule> schedule = Schedule::read(module);
+  if (failed(schedule))
+    return failure();
+  FailureOr<std::vector<ProgramVariable>> variables =
+      programVariables(*schedule);
+  if (failed(variables))
+    return failure();
+  llvm::StringMap<Type> shared;
+  for (ProgramVariable each : ofLeader)
+    if (each.isInArena && !spmd::dependsOnShape(each.op))
+      shared[each.op.getSymName()] = each.op.getType();
+  llvm::erase_if(*variables, [&](ProgramVariable each) {
+    return !each.isInArena ||
+           (!spmd::dependsOnShape(each.op) &&
+            shared.lookup(each.op.getSymName()) == each.op.getType());
+  });
+  return success(
+      succeeded(files.write(sourceOfEntry(place.number, target),
+                            [&](raw_ostream &os) {
+                              return printSource(*schedule, name, target, os,
+                                                 place);
+                            })) &&
+      succeeded(files.write(stemOfEntry(place.number) + ".safetensors",
+                            [&](raw_ostream &os) {
+                              return writeWeights(*variables, os, links);
+                            })));
+}
+
 } // namespace
 
 LogicalResult printProgram(ModuleOp module, const EmitOptions &options,
@@ -157,7 +191,8 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
   // The text first: most errors show before anything is written.
   std::string source;
   llvm::raw_string_ostream sourceStream(source);
-  if (failed(printSource(*schedule, name, *printer, sourceStream)))
+  EntryPlace place{0, 1 + options.followers.size()};
+  if (failed(printSource(*schedule, name, *printer, sourceStream, place)))
     return failure();
   FailureOr<std::vector<ProgramVariable>> variables =
       programVariables(*schedule);
@@ -182,6 +217,12 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
         return writeWeights(*variables, os, links);
       })))
     return failure();
+  for (ModuleOp follower : options.followers) {
+    ++place.number;
+    if (failed(writeFollower(follower, place, name, *printer, *variables, files,
+                             links)))
+      return failure();
+  }
   for (const auto &[link, target] : links)
     if (failed(files.link(link, target.path)))
       return failure();

@@ -10,6 +10,8 @@
 //     train.cpp or train.cu     the program
 //     weights.safetensors       initial values under their ONNX names
 //     weights-N.safetensors     links to pretrained weights that stay in place
+//     entry-N.cpp or .cu        a further shape of the program
+//     entry-N.safetensors       the constants of that shape
 //     CMakeLists.txt            builds it against an installed runtime
 //
 // and the files the caller adds. The bytes depend on the module and the options
@@ -44,6 +46,8 @@ struct EmitOptions {
   std::vector<std::string> archs = {"sm_80", "sm_90"};
   /// The processor to compile for, as -march, for the CMake file.
   std::string cpuArch = "native";
+  /// The scheduled entries that follow the module; see SPMD/IR/Entries.h.
+  std::vector<mlir::ModuleOp> followers;
   /// More files of the folder: name and content, for example plan.json.
   std::vector<std::pair<std::string, std::string>> extraFiles;
 };

@@ -11,6 +11,7 @@
 
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/StepPrinter.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/Offload.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -373,6 +374,11 @@ std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
 //===----------------------------------------------------------------------===//
 
 StringRef RankPrinter::placeInGroup() const {
+  // Rank::rankClass is that of the leading entry.
+  if (schedule.module->hasAttr(spmd::kLeaderAttr))
+    return schedule.groups.size() > 1
+               ? "kPlaceInGroup[kClassOfRank[rank.index]]"
+               : "kClassOfRank[rank.index]";
   return schedule.groups.size() > 1 ? "kPlaceInGroup[rank.rankClass]"
                                     : "rank.rankClass";
 }
@@ -380,6 +386,9 @@ StringRef RankPrinter::placeInGroup() const {
 void RankPrinter::print(raw_ostream &os) {
   std::string phases;
   llvm::raw_string_ostream phaseStream(phases);
+  if (!group.find(spmd::Phase::step))
+    phaseStream << "\n  // This entry only evaluates.\n"
+                   "  void step() override {}\n";
   for (const Phase &phase : group.phases) {
     forgetLocals();
     if (!phase.schedules.empty()) {

@@ -13,8 +13,10 @@
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/TablePrinter.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/raw_ostream.h"
 
 using namespace mlir;
@@ -51,15 +53,23 @@ void printRuntimeIncludes(std::set<StringRef> headers,
   os << '\n';
 }
 
-static void printHead(const Schedule &schedule, StringRef name,
-                      const TargetPrinter &target, raw_ostream &os) {
+std::string stemOfEntry(size_t number) {
+  return number == 0 ? "train" : "entry-" + std::to_string(number);
+}
+
+std::string sourceOfEntry(size_t number, const TargetPrinter &target) {
+  return stemOfEntry(number) + "." + target.fileName().rsplit('.').second.str();
+}
+
+static void printHead(const Schedule &schedule, StringRef name, StringRef file,
+                      raw_ostream &os) {
   ModuleOp module = schedule.module;
   auto text = [&](StringRef attribute) -> std::string {
     auto value = module->getAttrOfType<StringAttr>(attribute);
     return value ? commentText(value.getValue()) : "";
   };
   printComment(os,
-               target.fileName().str() + " - trains " + commentText(name) +
+               file.str() + " - trains " + commentText(name) +
                    ", printed by partita",
                0);
   os << "//\n// One text for all ranks: a rank finds its own sizes by its "
@@ -140,8 +150,61 @@ void printGeneratedKernels(const GeneratedKernels &kernels,
   }
 }
 
+/// Prints the statement that says which class each rank runs.
+static void printMake(const Schedule &schedule, StringRef className,
+                      StringRef rankClass, raw_ostream &os) {
+  os << "  p.make = [](Rank &rank) -> std::unique_ptr<RankProgram> {\n";
+  if (schedule.groups.size() == 1) {
+    os << "    return std::make_unique<" << className << ">(rank);\n  };\n";
+    return;
+  }
+  os << "    switch (" << rankClass << ") {\n";
+  for (auto [g, group] : llvm::enumerate(schedule.groups)) {
+    for (unsigned c : group.classes)
+      os << "    case " << c << ":\n";
+    os << "      return std::make_unique<" << className << g << ">(rank);\n";
+  }
+  os << "    }\n    return nullptr;\n  };\n";
+}
+
+/// Prints what the linker sees: `main`, or an entry's function for it, or both.
+static void printInterface(const Schedule &schedule, StringRef className,
+                           EntryPlace place, raw_ostream &os) {
+  if (place.count == 1) {
+    os << "int main(int argc, char **argv) {\n  Program p;\n  describe(p);\n";
+    printMake(schedule, className, "rank.rankClass", os);
+    os << "  return runProgram(argc, argv, p);\n}\n";
+    return;
+  }
+  ModuleOp module = schedule.module;
+  os << "Entry entry" << place.number << "() {\n  Entry entry;\n  entry.name = "
+     << stringLiteral(module->getAttrOfType<StringAttr>(spmd::kEntryAttr))
+     << ";\n";
+  if (module->hasAttr(spmd::kEvaluatesOnlyAttr))
+    os << "  entry.trains = false;\n";
+  os << "  Program &p = entry.program;\n  describe(p);\n";
+  printMake(schedule, className,
+            place.number == 0 ? "rank.rankClass" : "kClassOfRank[rank.index]",
+            os);
+  os << "  return entry;\n}\n";
+  if (place.number > 0)
+    return;
+  os << "\n// Each further shape has a source of its own.\n";
+  std::vector<std::string> calls;
+  for (size_t number = 0; number < place.count; ++number) {
+    calls.push_back("entry" + std::to_string(number) + "()");
+    if (number > 0)
+      os << "Entry " << calls.back() << ";\n";
+  }
+  os << "\nint main(int argc, char **argv) {\n";
+  printList(os, "  return runProgram(argc, argv, std::vector{", calls, "});",
+            6);
+  os << "}\n";
+}
+
 LogicalResult printSource(const Schedule &schedule, StringRef name,
-                          const TargetPrinter &target, raw_ostream &os) {
+                          const TargetPrinter &target, raw_ostream &os,
+                          EntryPlace place) {
   SharedText shared(schedule.grid, target.hasHalves());
   // Types begin with a capital letter, everything else with a small one. The
   // suffix keeps the model's name apart from the runtime's types.
@@ -170,7 +233,7 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   if (failed(table.print(tableStream, /*usesTables=*/hasBlocks)))
     return failure();
 
-  printHead(schedule, name, target, os);
+  printHead(schedule, name, sourceOfEntry(place.number, target), os);
   llvm::StringSet<> kernels;
   bool hasHalves = false, sendsSmallTypes = false;
   schedule.module->walk([&](Operation *op) {
@@ -183,6 +246,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
                              .getElementTypeBitWidth() < 32;
   });
   std::set<StringRef> headers = {"tables"};
+  if (place.count > 1)
+    headers.insert("entries");
   if (kernels.contains(spmd::kCopyToHost))
     headers.insert("host_copy");
   if (dist::PipelineAttr::of(schedule.module))
@@ -208,6 +273,13 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
 
   std::string differences;
   llvm::raw_string_ostream differenceStream(differences);
+  if (place.number > 0) {
+    differenceStream << "/// The class that each rank has in this entry.\n"
+                        "[[maybe_unused]] ";
+    printList(differenceStream, "constexpr int kClassOfRank[] = {",
+              llvm::map_to_vector(schedule.classOfRank, llvm::itostr), "};", 4);
+    differenceStream << '\n';
+  }
   for (auto &printer : printers)
     printer->printNumbers(differenceStream);
   if (many) {
@@ -249,22 +321,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   printRule(os, "The program of a rank");
   os << ranks;
   printRule(os, "Tables for the runtime");
-  os << tables << "\n} // namespace\n\nint main(int argc, char **argv) {\n"
-     << "  Program p;\n  describe(p);\n";
-  if (!many) {
-    os << "  p.make = [](Rank &rank) -> std::unique_ptr<RankProgram> {\n"
-       << "    return std::make_unique<" << className << ">(rank);\n  };\n";
-  } else {
-    os << "  p.make = [](Rank &rank) -> std::unique_ptr<RankProgram> {\n"
-       << "    switch (rank.rankClass) {\n";
-    for (auto [g, group] : llvm::enumerate(schedule.groups)) {
-      for (unsigned c : group.classes)
-        os << "    case " << c << ":\n";
-      os << "      return std::make_unique<" << className << g << ">(rank);\n";
-    }
-    os << "    }\n    return nullptr;\n  };\n";
-  }
-  os << "  return runProgram(argc, argv, p);\n}\n";
+  os << tables << "\n} // namespace\n\n";
+  printInterface(schedule, className, place, os);
   if (isUnoptimised)
     os << '\n' << kIfGcc << "#pragma GCC pop_options\n#endif\n";
   if (hidesHostCode)

@@ -18,11 +18,20 @@
 
 namespace partita::codegen {
 
+/// Says which of a program's entries a source is for. The first has `main`.
+struct EntryPlace {
+  size_t number = 0, count = 1;
+};
+
+/// These return "train" or "entry-N", and that name with the target's suffix.
+std::string stemOfEntry(size_t number);
+std::string sourceOfEntry(size_t number, const TargetPrinter &target);
+
 /// Prints the whole text of a program called `name`. Errors are diagnostics;
 /// what has been printed by then is of no use.
 mlir::LogicalResult printSource(const Schedule &schedule, llvm::StringRef name,
                                 const TargetPrinter &target,
-                                llvm::raw_ostream &os);
+                                llvm::raw_ostream &os, EntryPlace place = {});
 
 /// Includes the runtime's `headers`, such as "pipe", and those that declare the
 /// kernels for which `launches` is true.

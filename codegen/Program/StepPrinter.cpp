@@ -181,6 +181,9 @@ LogicalResult printStepTables(raw_ostream &os, const Schedule &schedule,
     func::FuncOp step = op.getFunction(spmd::Phase::step);
     spmd::ScheduleOp order = op.getSchedule();
     trips.push_back(order ? order.getNumMicroBatches() - 1 : 0);
+    // An entry that only evaluates has no step.
+    if (!step)
+      continue;
     if (!steps && trips.back() > 0)
       return order.emitError("has several micro-batches, but the module does "
                              "not say which samples they have");

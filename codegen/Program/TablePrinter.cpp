@@ -21,6 +21,7 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -210,7 +211,9 @@ LogicalResult TablePrinter::collect() {
                << op.getLayoutAttr()
                << "; only values inside a step may lie so, move it to "
                   "another layout first";
-    if (!missing)
+    // Only a step declares the variables that its class does not use.
+    if (!missing || (op.getPurpose() == spmd::Purpose::variable &&
+                     module->hasAttr(spmd::kEvaluatesOnlyAttr)))
       return success();
     return op.emitError() << stringifyPurpose(op.getPurpose()) << " '"
                           << op.getName() << "' has no buffer in class '"

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Servers.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "passes/Offload/Passes.h"
 #include "passes/Offload/Segments.h"
 #include "passes/Offload/Staging.h"
@@ -49,10 +50,13 @@ std::vector<Segment *> inOrderOfLeaving(MutableArrayRef<Segment> segments) {
 }
 
 /// Moves segments to the host until the arena fits, or none is left. The
-/// staging area grows with them, which may take further rounds.
-void offloadToFit(Segments &segments, int64_t capacity) {
+/// staging area grows with them, which may take further rounds. Those before
+/// the offset `first` stay as they are.
+void offloadToFit(Segments &segments, int64_t capacity, int64_t first) {
   int64_t excess = 0;
   for (Segment *segment : inOrderOfLeaving(segments.get())) {
+    if (segment->begin < first)
+      continue;
     if (excess <= 0)
       excess = segments.getArenaSizes().overlapping - capacity;
     if (excess <= 0)
@@ -69,10 +73,21 @@ void offloadClass(spmd::ClassOp rankClass, const SymbolTable &symbols,
       excess > 0)
     capacity -= spmd::alignUp(excess);
   Segments segments(rankClass, symbols);
+  std::optional<spmd::StateLayout> leader =
+      spmd::StateLayout::ofLeader(rankClass);
+  const int64_t decided = leader ? leader->bytes : 0;
   for (Segment &segment : segments.get())
-    segment.isOnHost = request.moves(segment.kind);
+    segment.isOnHost = leader && segment.begin < decided
+                           ? llvm::binary_search(leader->onHost, segment.begin)
+                           : request.moves(segment.kind);
   if (request.isAuto())
-    offloadToFit(segments, capacity);
+    offloadToFit(segments, capacity, decided);
+  if (std::optional<spmd::StateLayout> own = spmd::StateLayout::of(rankClass)) {
+    for (const Segment &segment : segments.get())
+      if (segment.isOnHost && segment.begin < own->bytes)
+        own->onHost.push_back(segment.begin);
+    own->recordOn(rankClass);
+  }
   if (llvm::none_of(segments.get(), std::mem_fn(&Segment::isOnHost)))
     return;
 

@@ -11,6 +11,7 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/SizeLimits.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
@@ -182,7 +183,9 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
 
 struct VerifyFitsPass : impl::VerifyFitsBase<VerifyFitsPass> {
   void runOnOperation() override {
-    if (failed(verifyFits(getOperation())))
+    // Such an entry has to fit only once its step is dropped.
+    if (!getOperation()->hasAttr(spmd::kEvaluatesOnlyAttr) &&
+        failed(verifyFits(getOperation())))
       signalPassFailure();
     markAllAnalysesPreserved();
   }

@@ -36,6 +36,7 @@
 #define PARTITA_PASSES_SCHEDULE_BUFFERASSIGNMENT_H
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -112,6 +113,8 @@ struct ClassFacts {
   std::vector<nn::VariableOp> frozen;
   /// The inputs and variables that the class or one beside it uses, by name.
   const llvm::StringSet<> *lasting = nullptr;
+  /// In an entry that follows another, the state has to lie like this.
+  std::optional<spmd::StateLayout> leader;
 };
 
 /// Where gradient buckets end.
@@ -153,6 +156,9 @@ public:
   temporaryGradients(mlir::func::FuncOp function) const;
   Storage input(mlir::func::FuncOp function, unsigned i) const;
   Storage result(llvm::StringRef function, llvm::StringRef name) const;
+  /// Returns what other entries need in order to lay out their state alike.
+  spmd::StateLayout describeState() const;
+
   /// Where the scalars of GradientNorm.h lie, if the step needs them.
   std::optional<int64_t> getNormBegin() const { return normBegin; }
   /// Bytes of everything above: where temporaries begin.
@@ -185,7 +191,7 @@ private:
   llvm::DenseMap<int64_t, Storage> accumulators;
   std::map<std::string, size_t> bucketOfVariable;
   std::optional<int64_t> normBegin;
-  int64_t persistentBytes = 0, predictionsEnd = 0;
+  int64_t stateBytes = 0, persistentBytes = 0, predictionsEnd = 0;
 };
 
 /// Where the values of one function live.

@@ -169,6 +169,7 @@ ClassMemory::ClassMemory(ModuleOp module, func::FuncOp step,
       bucket.mixedBegin = take(
           bucket.placements.shardsState() ? bucket.shardBytes : bucket.bytes);
   placeVariables(module);
+  stateBytes = persistentBytes;
   if (step)
     placeAccumulators(step);
   placeInputs(functions);
@@ -462,7 +463,20 @@ void ClassMemory::placeVariables(ModuleOp module) {
       for (StringRef state : nn::updatedStates(update))
         layoutOfState[state] = dist::layoutOf(owner);
     }
-  for (auto variable : module.getOps<nn::VariableOp>()) {
+  auto ordered = llvm::to_vector(module.getOps<nn::VariableOp>());
+  if (module->hasAttr(spmd::kEntryAttr))
+    std::stable_partition(ordered.begin(), ordered.end(),
+                          std::not_fn(spmd::dependsOnShape));
+  if (facts.leader)
+    persistentBytes = std::max(persistentBytes, facts.leader->bytes);
+  auto place = [&](nn::VariableOp variable, int64_t bytes) {
+    if (facts.leader && !spmd::dependsOnShape(variable))
+      if (auto found = facts.leader->places.find(variable.getSymName());
+          found != facts.leader->places.end() && found->second.bytes == bytes)
+        return found->second.offset;
+    return take(bytes);
+  };
+  for (nn::VariableOp variable : ordered) {
     RankedTensorType type = variable.getTensorType();
     StringRef name = variable.getSymName();
     if (elsewhere.contains(name) || variable->hasAttr(nn::kUnreadAttr) ||
@@ -477,7 +491,7 @@ void ClassMemory::placeVariables(ModuleOp module) {
       storage.purpose = spmd::Purpose::variable;
       storage.name = name.str();
       storage.bytes = nn::byteSize(localType(layout, type));
-      storage.offset = take(storage.bytes);
+      storage.offset = place(variable, storage.bytes);
     }
     storage.global = type;
     storage.layout = layout;
@@ -489,6 +503,19 @@ void ClassMemory::placeVariables(ModuleOp module) {
         gradient->second.layout = layout;
       }
   }
+}
+
+spmd::StateLayout ClassMemory::describeState() const {
+  spmd::StateLayout layout;
+  layout.bytes = stateBytes;
+  for (const auto &[name, gradient] : facts.gradients)
+    layout.gradientOrder[name] = gradient.order;
+  for (nn::VariableOp variable : facts.frozen)
+    layout.frozen.push_back(variable.getSymName().str());
+  for (const auto &[name, storage] : variables)
+    if (!bucketOf(name))
+      layout.places[name] = {storage.offset, storage.bytes};
+  return layout;
 }
 
 /// A sum that is a gradient is accumulated in its bucket.

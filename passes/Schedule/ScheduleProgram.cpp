@@ -86,9 +86,12 @@ struct ScheduleProgramPass
     std::vector<CommunicationOrder> orders;
     for (std::vector<Scheduled> &stage : stages) {
       shareFacts(stage, lasting[stage.front().facts.pipeRank]);
-      for (Scheduled &entry : stage)
+      for (Scheduled &entry : stage) {
         entry.memory.emplace(module, entry.step, entry.functions, entry.facts,
                              bucketSizesOf(entry));
+        if (module->hasAttr(spmd::kEntryAttr) && !entry.facts.leader)
+          entry.memory->describeState().recordOn(entry.classOp);
+      }
       // Offloaded state is staged in the memory of the activations, so its
       // updates cannot run beside the next step.
       orders.push_back({overlap, overlapSteps && !dist::Offload(module),
@@ -369,7 +372,21 @@ private:
       entry.facts.gradients = gradients;
       entry.facts.lasting = &lasting;
       entry.facts.frozen.assign(frozen.begin(), frozen.end());
+      entry.facts.leader = spmd::StateLayout::ofLeader(entry.classOp);
+      if (entry.facts.leader)
+        followBuckets(entry.facts, symbols);
     }
+  }
+
+  /// Makes a class form the buckets that the leading entry has.
+  static void followBuckets(ClassFacts &facts, const SymbolTable &symbols) {
+    for (auto &gradient : facts.gradients)
+      gradient.second.order =
+          facts.leader->gradientOrder.lookup(gradient.first());
+    facts.frozen.clear();
+    for (const std::string &name : facts.leader->frozen)
+      if (auto variable = symbols.lookup<nn::VariableOp>(name))
+        facts.frozen.push_back(variable);
   }
 
   /// Merges what the step of one class says into `gradients`.

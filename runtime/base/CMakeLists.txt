@@ -7,6 +7,7 @@
 
 partita_add_runtime_library(PartitaRuntimeBase
   CommandLine.cpp
+  Entries.cpp
   Failure.cpp
   Grid.cpp
   Host.cpp

@@ -22,7 +22,7 @@ class TableCheck {
 public:
   explicit TableCheck(const Program &program) : program(program) {}
 
-  void run() {
+  void run(bool hasStep) {
     classes = program.arenaBytes.size();
     if (!program.hostArenaBytes.empty() &&
         program.hostArenaBytes.size() != classes)
@@ -45,12 +45,14 @@ public:
       checkOnDevice(input.tensor);
     }
     for (const Variable &variable : program.variables)
-      check(variable.tensor, isServed(variable) ? On::anyRanks : On::stages);
+      check(variable.tensor,
+            isServed(variable) || !hasStep ? On::anyRanks : On::stages);
     for (const ServedVariable &served : program.served)
       check(served);
     for (const Tensor &gradient : program.gradients)
       check(gradient);
-    check(program.loss, On::allWorkers);
+    if (hasStep)
+      check(program.loss, On::allWorkers);
     for (const auto &figure :
          {program.gradientNorm, program.lossScale, program.unscale})
       if (figure)
@@ -216,4 +218,6 @@ private:
 
 } // namespace
 
-void partita::checkTables(const Program &program) { TableCheck(program).run(); }
+void partita::checkTables(const Program &program, bool hasStep) {
+  TableCheck(program).run(hasStep);
+}

@@ -13,7 +13,7 @@
 namespace partita {
 
 /// Throws `Error` when the tables of a program contradict each other.
-void checkTables(const Program &program);
+void checkTables(const Program &program, bool hasStep = true);
 
 } // namespace partita
 

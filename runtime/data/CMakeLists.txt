@@ -12,6 +12,7 @@ partita_add_runtime_library(PartitaRuntimeData
   ClassNames.cpp
   DataOptions.cpp
   Description.cpp
+  EntryData.cpp
   FileNames.cpp
   Geometry.cpp
   ImageData.cpp
@@ -21,6 +22,7 @@ partita_add_runtime_library(PartitaRuntimeData
   InputReader.cpp
   Labels.cpp
   Loader.cpp
+  LoaderOrder.cpp
   Manifest.cpp
   Masking.cpp
   OpenData.cpp
@@ -42,8 +44,8 @@ partita_add_runtime_library(PartitaRuntimeData
 set(workers
   "${PARTITA_RUNTIME_SOURCE_DIR}/../tools/python/partita_torch/workers")
 set(sources "")
-foreach(module IN ITEMS fields guard loader_rows loaders loading pool probe
-    processes seeding server startup)
+foreach(module IN ITEMS fields guard loader_rows loader_steps loaders loading
+    pool probe processes seeding server startup)
   file(READ "${workers}/${module}.py" text)
   string(APPEND sources "{\"${module}\", R\"python(${text})python\"},\n")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS

@@ -36,6 +36,25 @@ struct DataRequest {
     return own;
   }
 
+  /// Returns an option that changes the samples of pictures alone, or null.
+  const char *pictureOption() const {
+    const ImageOptions own = images();
+    if (!own.mean.empty())
+      return "--normalize";
+    if (!own.resize.empty())
+      return "--resize";
+    if (own.interpolation)
+      return "--interpolation";
+    return own.crop == ImageOptions::Crop::randomResized
+               ? "--crop random-resized"
+               : nullptr;
+  }
+  void checkPadding() const {
+    if (options.images.pad > 0 &&
+        options.images.crop != ImageOptions::Crop::random)
+      throw Error("--pad needs --crop random");
+  }
+
   /// Whether an input is read if the data has it, and whether it must.
   bool wants(const Input &input) const {
     return (withLabels || !input.isLabel) &&

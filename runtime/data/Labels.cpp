@@ -235,6 +235,8 @@ bool partita::isSortedByLabel(const Program &program, const DataSet &data) {
 bool partita::countsLabelsPerStep(const Program &program, const DataSet &data) {
   constexpr std::int64_t kMostScannedLabels = 1 << 18;
   const Input *labels = ignorableLabels(program);
+  if (labels && data.order)
+    return true;
   return labels && data.isOnDisk &&
          (data.labelsVary ||
           elementsOf(sampleDims(labels->tensor.dims)) > kMostScannedLabels);

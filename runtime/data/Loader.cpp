@@ -49,55 +49,74 @@ static std::map<std::int64_t, int> countReaders(const Program &program,
   return readers;
 }
 
-Loader::Loader(const Program &program, const DataSet &data, int rank,
-               std::int64_t batches,
-               std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
-               Prefetch *prefetch, Reading reading, BatchGrouping grouping)
-    : program(program), batches(batches), idOf(std::move(idOf)),
-      prefetch(prefetch), reading(prefetch ? Reading::ahead : reading),
-      grouping(grouping) {
+void Loader::addPart(const Feed &feed, int rank, bool countsLabels) {
+  Part &part = parts.emplace_back(Part{feed});
+  if (!feed.data)
+    return;
+  const Program &program = feed.program;
+  if (feed.prefetch)
+    reading = Reading::ahead;
   for (std::size_t i = 0; i < program.inputs.size(); ++i) {
-    tiles.push_back(tileOf(program, program.inputs[i].tensor, rank));
-    lastTiles.push_back(tileOf(program, lastInput(program, i), rank));
-    sources.push_back(hasTile(program, program.inputs[i].tensor, rank)
-                          ? data.sources[i].get()
-                          : nullptr);
+    part.tiles.push_back(tileOf(program, program.inputs[i].tensor, rank));
+    part.lastTiles.push_back(tileOf(program, lastInput(program, i), rank));
+    part.sources.push_back(hasTile(program, program.inputs[i].tensor, rank)
+                               ? feed.data->sources[i].get()
+                               : nullptr);
   }
-  for (Batch &slot : slots) {
-    slot.inputs.resize(tiles.size());
-    for (std::size_t i = 0; i < tiles.size(); ++i)
-      if (sources[i] && !prefetch && reading == Reading::ahead)
-        slot.inputs[i].resize(tiles[i].elements() *
-                              sizeOf(program.inputs[i].tensor.type));
-  }
-  if (grouping.perStep > 0 && countsLabelsPerStep(program, data))
-    if (const Input *labels = ignorableLabels(program);
-        ownsTileOfReplica(program, labels->tensor, rank))
-      counted = labels - program.inputs.data();
-  if (counted)
+  if (const Input *labels = ignorableLabels(program);
+      countsLabels && labels &&
+      ownsTileOfReplica(program, labels->tensor, rank)) {
+    part.counted = labels - program.inputs.data();
+    hasTallies = true;
     stepsAhead = stepsCountedAhead(program);
-  if (const PythonDataset *dataset = data.dataset.get()) {
-    queue = std::make_unique<SampleQueue>(*dataset);
-    readers = countReaders(program, data, rank, dataset->localRanks,
-                           /*isLast=*/false);
-    lastReaders =
-        countReaders(program, data, rank, dataset->localRanks, /*isLast=*/true);
-    // Each worker has two samples to make. If labels are counted, a whole step
-    // must be there when it begins.
-    std::int64_t rows = std::max<std::int64_t>(std::int64_t(readers.size()), 1);
-    lookahead = std::max<std::int64_t>(
-        {2, (2 * dataset->server->workers + rows - 1) / rows,
-         counted ? grouping.perStep : 0});
-    // Where a worker makes a whole batch, each has one to make.
-    if (dataset->jointRows > 1)
-      lookahead =
-          std::max(lookahead, (dataset->server->workers + 1) *
-                                  dataset->jointRows / program.inputBatch());
-    lookahead += stepsAhead * grouping.perStep;
   }
+  const PythonDataset *dataset = feed.data->dataset.get();
+  if (!dataset)
+    return;
+  if (!queue)
+    queue = std::make_unique<SampleQueue>(*dataset);
+  part.readers = countReaders(program, *feed.data, rank, dataset->localRanks,
+                              /*isLast=*/false);
+  part.lastReaders = countReaders(program, *feed.data, rank,
+                                  dataset->localRanks, /*isLast=*/true);
+  // Each worker has two samples to make.
+  const std::int64_t workers = dataset->server->workers;
+  const auto rows =
+      std::max<std::int64_t>(std::int64_t(part.readers.size()), 1);
+  part.lookahead = std::max<std::int64_t>(2, (2 * workers + rows - 1) / rows);
+  // Where a worker makes a whole batch, each has one to make.
+  if (dataset->jointRows > 1)
+    part.lookahead =
+        std::max(part.lookahead,
+                 (workers + 1) * dataset->jointRows / program.inputBatch());
+  // If labels are counted, a whole step must be there when it begins.
+  if (const std::int64_t perStep = batchesPerStep(program, rank); part.counted)
+    part.lookahead = std::max(part.lookahead, perStep) + stepsAhead * perStep;
+}
+
+Loader::Loader(const std::vector<Feed> &feeds, int rank, BatchSequence given,
+               Reading reading)
+    : sequence(std::move(given)), reading(reading) {
+  const bool countsLabels =
+      sequence.areSteps &&
+      std::any_of(feeds.begin(), feeds.end(), [](const Feed &feed) {
+        return feed.data && countsLabelsPerStep(feed.program, *feed.data);
+      });
+  for (const Feed &feed : feeds)
+    addPart(feed, rank, countsLabels);
   if (this->reading == Reading::ahead)
     thread = std::thread([this] { serve(); });
 }
+
+Loader::Loader(
+    const Program &program, const DataSet &data, int rank, std::int64_t batches,
+    const std::function<std::int64_t(std::int64_t, std::int64_t)> &idOf,
+    Prefetch *prefetch, Reading reading)
+    : Loader({{program, &data, prefetch}}, rank,
+             {batches, [](std::int64_t) { return BatchGroup(); },
+              [idOf](std::int64_t group, const BatchGroup &, std::int64_t,
+                     std::int64_t place) { return idOf(group, place); }},
+             reading) {}
 
 Loader::~Loader() {
   {
@@ -123,11 +142,11 @@ const Batch &Loader::next() {
   }
   if (ready < taken)
     std::rethrow_exception(failure);
-  return slots[slotOf(taken - 1)];
+  return slots[(taken - 1) % 2];
 }
 
 LabelTally Loader::tallyOfStep(std::int64_t step) {
-  if (!counted)
+  if (!hasTallies)
     return {};
   auto start = std::chrono::steady_clock::now();
   std::unique_lock<std::mutex> lock(mutex);
@@ -138,27 +157,35 @@ LabelTally Loader::tallyOfStep(std::int64_t step) {
 }
 
 void Loader::takeTo(const std::vector<std::byte *> &places) {
-  if (reading == Reading::whenTaken)
-    return read(taken++, places);
+  if (reading == Reading::whenTaken) {
+    if (reach(unread))
+      read(places);
+    return;
+  }
   const Batch &batch = next();
   for (std::size_t i = 0; i < places.size(); ++i)
     std::copy(batch.inputs[i].begin(), batch.inputs[i].end(), places[i]);
 }
 
 void Loader::deliver(Stream &compute) {
-  next();
-  prefetch->deliver(slotOf(taken - 1), compute);
+  const Batch &batch = next();
+  batch.prefetch->deliver(batch.slot, compute);
+  noteDelivery();
+}
+
+void Loader::takeStep(StepPrefetch &from, int slot, Stream &compute) {
+  from.beginStep(slot, compute, [this] { next(); });
+  noteDelivery();
+  // The stream has measured how much of this wait the device was idle.
+  waited = 0;
+}
+
+void Loader::noteDelivery() {
   {
     std::lock_guard<std::mutex> lock(mutex);
     delivered = taken;
   }
   changed.notify_all();
-}
-
-void Loader::takeStep(StepPrefetch &from, Stream &compute) {
-  from.beginStep(slotOf(taken), compute, [this] { next(); });
-  // The stream has measured how much of this wait the device was idle.
-  waited = 0;
 }
 
 bool Loader::await(const std::int64_t &count, std::int64_t least) {
@@ -167,31 +194,28 @@ bool Loader::await(const std::int64_t &count, std::int64_t least) {
   return !closing;
 }
 
+bool Loader::reach(Cursor &at) const {
+  for (; at.group < sequence.groups; ++at.group, at.batch = 0) {
+    if (!at.shape)
+      at.shape = sequence.groupAt(at.group);
+    if (!at.shape->error.empty() ||
+        (partAt(at).data && at.batch < at.shape->batches))
+      return true;
+    at.shape.reset();
+  }
+  return false;
+}
+
 void Loader::serve() {
-  std::int64_t perSlot = grouping.readsWholeSteps ? grouping.perStep : 1;
   if (queue)
     queue->serveThisThread();
-  for (std::int64_t index = 0; index < batches / perSlot; ++index) {
-    // The slot held number index - 2, and is free once number index - 1 has
-    // been taken.
-    if (!await(taken, index))
-      return;
+  // The slot held number index - 2, and is free once number index - 1 has been
+  // taken.
+  for (std::int64_t index = 0; await(taken, index); ++index) {
     std::exception_ptr caught;
     try {
-      while (counted && stepsCounted * grouping.perStep < batches &&
-             stepsCounted <= index * perSlot / grouping.perStep + stepsAhead)
-        countLabels(stepsCounted * grouping.perStep);
-      int slot = slotOf(index);
-      if (prefetch)
-        prefetch->awaitSlot(slot);
-      for (std::int64_t batch = 0; batch < perSlot; ++batch)
-        read(index * perSlot + batch, placesIn(slot, batch));
-      if (prefetch && !grouping.readsWholeSteps) {
-        // One batch at a time waits on the device.
-        if (!await(delivered, index))
-          return;
-        prefetch->send(slot);
-      }
+      if (!fill(index))
+        return;
     } catch (...) {
       caught = std::current_exception();
     }
@@ -207,51 +231,101 @@ void Loader::serve() {
   }
 }
 
-std::vector<std::byte *> Loader::placesIn(int slot, std::int64_t batch) {
-  std::vector<std::byte *> places;
-  for (std::size_t i = 0; i < tiles.size(); ++i)
-    places.push_back(prefetch ? prefetch->host(slot, batch * tiles.size() + i)
-                              : slots[slot].inputs[i].data());
-  return places;
+bool Loader::fill(std::int64_t index) {
+  const bool isLeft = reach(unread);
+  while (hasTallies && stepsCounted < sequence.groups &&
+         stepsCounted <= unread.group + stepsAhead)
+    countLabels();
+  if (!isLeft)
+    return false;
+  const Part &part = partAt(unread);
+  Batch &batch = slots[index % 2];
+  batch.prefetch = part.prefetch;
+  batch.slot = static_cast<int>(
+      (part.readsWholeSteps ? sequence.firstSlot + unread.group : index) % 2);
+  if (part.prefetch)
+    part.prefetch->awaitSlot(batch.slot);
+  const std::size_t inputs = part.tiles.size();
+  batch.inputs.resize(inputs);
+  std::vector<std::byte *> places(inputs);
+  do {
+    const std::size_t first = part.readsWholeSteps ? unread.batch * inputs : 0;
+    for (std::size_t i = 0; i < inputs; ++i) {
+      batch.inputs[i].resize(
+          part.sources[i] && !part.prefetch
+              ? part.tiles[i].elements() *
+                    sizeOf(part.program.inputs[i].tensor.type)
+              : 0);
+      places[i] = part.prefetch ? part.prefetch->host(batch.slot, first + i)
+                                : batch.inputs[i].data();
+    }
+    read(places);
+  } while (part.readsWholeSteps && unread.batch < unread.shape->batches);
+  if (!part.prefetch || part.readsWholeSteps)
+    return true;
+  // One batch at a time waits on the device.
+  if (!await(delivered, index))
+    return false;
+  part.prefetch->send(batch.slot);
+  return true;
 }
 
-Dims Loader::idsOf(std::int64_t index, const Tile &tile) const {
+Dims Loader::idsOf(const Cursor &at, const Tile &tile) const {
   Dims ids(tile.size[0]);
   for (std::int64_t row = 0; row < tile.size[0]; ++row)
-    ids[row] = idOf(index, tile.start[0] + row);
+    ids[row] =
+        sequence.idOf(at.group, *at.shape, at.batch, tile.start[0] + row);
   return ids;
 }
 
-void Loader::orderAhead() {
-  for (; ordered < std::min(batches, released + lookahead); ++ordered) {
-    Dims ids;
-    std::vector<int> counts;
-    for (auto [row, count] : endsStep(ordered) ? lastReaders : readers) {
-      ids.push_back(idOf(ordered, row));
-      counts.push_back(count);
-    }
-    queue->order(std::move(ids), counts);
+void Loader::orderNext() {
+  Dims ids;
+  std::vector<int> counts;
+  const Part &part = partAt(unordered);
+  for (auto [row, count] :
+       endsStep(unordered) ? part.lastReaders : part.readers) {
+    ids.push_back(
+        sequence.idOf(unordered.group, *unordered.shape, unordered.batch, row));
+    counts.push_back(count);
   }
+  queue->order(std::move(ids), counts);
+  unordered.advance();
 }
 
-void Loader::awaitSamples(std::int64_t end) {
-  for (; queue && received < end; ++received) {
-    orderAhead();
+void Loader::orderAhead(std::int64_t least) {
+  const std::int64_t end =
+      std::max(least, unread.count + partAt(unread).lookahead);
+  while (unordered.count < end && reach(unordered) &&
+         unordered.shape->error.empty())
+    orderNext();
+}
+
+void Loader::awaitSamples(const Cursor &at) {
+  if (!at.shape->error.empty())
+    throw Error(at.shape->error);
+  for (; queue && received <= at.count; ++received) {
+    orderAhead(at.count + 1);
     queue->receive();
   }
 }
 
-void Loader::countLabels(std::int64_t first) {
+void Loader::countLabels() {
   LabelTally sum;
   std::vector<std::int64_t> labels;
-  for (std::int64_t index = first; index < first + grouping.perStep; ++index) {
-    awaitSamples(index + 1);
-    const Tile &tile = tileIn(index, *counted);
-    labels.resize(tile.elements());
-    sources[*counted]->read(idsOf(index, tile), tile,
-                            reinterpret_cast<std::byte *>(labels.data()));
-    sum.weight += weightOfLabels(program, labels);
-    sum.labels += double(labels.size());
+  // A look at the next step would wait for its batch to be made.
+  for (bool goesOn = reach(uncounted) && uncounted.group == stepsCounted;
+       goesOn; goesOn = uncounted.batch < uncounted.shape->batches) {
+    awaitSamples(uncounted);
+    if (const Part &part = partAt(uncounted); part.counted) {
+      const Tile &tile = tileAt(uncounted, *part.counted);
+      labels.resize(tile.elements());
+      part.sources[*part.counted]->read(
+          idsOf(uncounted, tile), tile,
+          reinterpret_cast<std::byte *>(labels.data()));
+      sum.weight += weightOfLabels(part.program, labels);
+      sum.labels += double(labels.size());
+    }
+    uncounted.advance();
   }
   {
     std::lock_guard<std::mutex> lock(mutex);
@@ -260,23 +334,24 @@ void Loader::countLabels(std::int64_t first) {
   changed.notify_all();
 }
 
-void Loader::read(std::int64_t index, const std::vector<std::byte *> &places) {
-  awaitSamples(index + 1);
+void Loader::read(const std::vector<std::byte *> &places) {
+  awaitSamples(unread);
   // Inputs that are cut alike have the same samples.
   Dims ids;
   std::int64_t first = -1;
-  for (std::size_t i = 0; i < tiles.size(); ++i) {
-    if (!sources[i])
+  const Part &part = partAt(unread);
+  for (std::size_t i = 0; i < part.tiles.size(); ++i) {
+    if (!part.sources[i])
       continue;
-    const Tile &tile = tileIn(index, i);
+    const Tile &tile = tileAt(unread, i);
     if (std::exchange(first, tile.start[0]) != tile.start[0] ||
         std::int64_t(ids.size()) != tile.size[0])
-      ids = idsOf(index, tile);
-    sources[i]->read(ids, tile, places[i]);
+      ids = idsOf(unread, tile);
+    part.sources[i]->read(ids, tile, places[i]);
   }
+  unread.advance();
   if (!queue)
     return;
   queue->release();
-  ++released;
   orderAhead();
 }

@@ -31,35 +31,64 @@ class SampleQueue;
 /// that were not asked for, and all of them where batches are prefetched.
 struct Batch {
   std::vector<std::vector<std::byte>> inputs;
+  /// A prefetched batch lies in this slot of this prefetch.
+  Prefetch *prefetch = nullptr;
+  int slot = 0;
 };
 
 /// Who reads a batch: a thread of the loader while the rank computes the one
 /// before, or the rank's own thread when it takes it.
 enum class Reading { ahead, whenTaken };
 
-/// Says how the batches of a loader make up training steps.
-struct BatchGrouping {
-  /// The last of so many batches may be smaller. Outside training this is 0.
-  std::int64_t perStep = 0;
-  /// True if a slot of the prefetch holds all batches of a step. They are then
-  /// taken by `takeStep`, and the first step lies in `firstSlot`.
+/// Says where the batches of one entry come from, and how they reach a device.
+struct Feed {
+  const Program &program;
+  /// This is null if the rank reads nothing for the entry.
+  const DataSet *data = nullptr;
+  Prefetch *prefetch = nullptr;
+  /// True if a slot of the prefetch holds all batches of a step, which are then
+  /// taken by `takeStep`.
   bool readsWholeSteps = false;
+};
+
+/// These batches of one entry follow each other, as those of a step do.
+struct BatchGroup {
+  std::size_t entry = 0;
+  std::int64_t batches = 1;
+  /// If this is set, the batches cannot be read.
+  std::string error = {};
+  /// In an evaluation, the batches have so many samples together.
+  std::int64_t rows = 0;
+};
+
+/// Says what a loader reads. Whoever reads calls its functions.
+struct BatchSequence {
+  std::int64_t groups = 0;
+  std::function<BatchGroup(std::int64_t group)> groupAt;
+  /// Names the sample at a place of a batch, over all ranks.
+  std::function<std::int64_t(std::int64_t group, const BatchGroup &,
+                             std::int64_t batch, std::int64_t place)>
+      idOf;
+  /// True if the groups are training steps, whose last batch may be smaller.
+  bool areSteps = false;
+  /// If the first step is read whole, it lies in this slot.
   int firstSlot = 0;
 };
 
 /// Reads a rank's parts of a sequence of batches.
 class Loader {
 public:
-  /// `idOf(k, i)` names the i-th sample of the k-th batch over all ranks; it is
-  /// called by whoever reads, for k from 0 to `batches` - 1.
-  /// Everything given must outlive the loader. Where `prefetch` is given,
-  /// batches are read ahead and taken by `deliver` only, else by `takeTo` or,
-  /// where they are read ahead, `next`.
+  /// `feeds` has one for each entry. Everything given must outlive the loader.
+  /// Where a feed has a prefetch, batches are read ahead and taken by `deliver`
+  /// only, else by `takeTo` or, where they are read ahead, `next`.
+  Loader(const std::vector<Feed> &feeds, int rank, BatchSequence sequence,
+         Reading reading);
+  /// Reads batches of one shape. `idOf(k, i)` names the i-th sample of the
+  /// k-th.
   Loader(const Program &program, const DataSet &data, int rank,
          std::int64_t batches,
-         std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
-         Prefetch *prefetch = nullptr, Reading reading = Reading::ahead,
-         BatchGrouping grouping = {});
+         const std::function<std::int64_t(std::int64_t, std::int64_t)> &idOf,
+         Prefetch *prefetch = nullptr, Reading reading = Reading::ahead);
   Loader(const Loader &) = delete;
   Loader &operator=(const Loader &) = delete;
   ~Loader();
@@ -78,7 +107,7 @@ public:
 
   /// Returns when all batches of the next step lie in their slot, from which
   /// StepPrefetch::deliverInStep takes them. Throws what reading them threw.
-  void takeStep(StepPrefetch &from, Stream &compute);
+  void takeStep(StepPrefetch &from, int slot, Stream &compute);
 
   /// Returns the tally of the labels that this rank owns in a step, from 0.
   /// That is the next to be taken, or up to `stepsCountedAhead` later. If they
@@ -90,45 +119,69 @@ public:
   double waitedSeconds() const { return waited; }
 
 private:
+  /// Holds what this rank reads of the batches of an entry.
+  struct Part : Feed {
+    /// A source is null for an input that was not asked for, or that other
+    /// stages read.
+    std::vector<const SampleSource *> sources = {};
+    std::vector<Tile> tiles = {}, lastTiles = {};
+    /// This is the input of the labels if this rank counts them.
+    std::optional<std::size_t> counted = std::nullopt;
+    /// For each row that this rank reads of an ordinary and of a last batch,
+    /// these have the number of ranks on its host that do.
+    std::map<std::int64_t, int> readers = {}, lastReaders = {};
+    /// So many batches are ordered from the workers ahead of time.
+    std::int64_t lookahead = 0;
+  };
+  /// Points to a batch of the sequence, and counts those before it.
+  struct Cursor {
+    std::int64_t group = 0, batch = 0, count = 0;
+    /// This is known once `reach` has been called for the group.
+    std::optional<BatchGroup> shape = std::nullopt;
+
+    void advance() {
+      ++batch;
+      ++count;
+    }
+  };
+
+  void addPart(const Feed &feed, int rank, bool countsLabels);
+  /// Moves a cursor on until it points to a batch; false at the end.
+  bool reach(Cursor &at) const;
+  const Part &partAt(const Cursor &at) const { return parts[at.shape->entry]; }
+  bool endsStep(const Cursor &at) const {
+    return sequence.areSteps && at.batch + 1 == at.shape->batches;
+  }
+  const Tile &tileAt(const Cursor &at, std::size_t input) const {
+    return (endsStep(at) ? partAt(at).lastTiles : partAt(at).tiles)[input];
+  }
+  Dims idsOf(const Cursor &at, const Tile &tile) const;
+
+  void noteDelivery();
   void serve();
+  /// Reads what is taken as number `index`. Returns false if the loader ends.
+  bool fill(std::int64_t index);
   /// Waits until `count` has come to `least`; false when the loader ends.
   bool await(const std::int64_t &count, std::int64_t least);
-  bool endsStep(std::int64_t index) const {
-    return grouping.perStep > 0 && (index + 1) % grouping.perStep == 0;
-  }
-  const Tile &tileIn(std::int64_t index, std::size_t input) const {
-    return (endsStep(index) ? lastTiles : tiles)[input];
-  }
-  Dims idsOf(std::int64_t index, const Tile &tile) const;
-  void orderAhead();
-  /// Returns when workers have made the batches before `end`.
-  void awaitSamples(std::int64_t end);
-  void countLabels(std::int64_t first);
-  void read(std::int64_t index, const std::vector<std::byte *> &places);
-  std::vector<std::byte *> placesIn(int slot, std::int64_t batch);
-  int slotOf(std::int64_t index) const {
-    return static_cast<int>((grouping.firstSlot + index) % 2);
-  }
+  void orderNext();
+  /// Orders what is soon read, and at least so many batches.
+  void orderAhead(std::int64_t least = 0);
+  /// Returns when workers have made the batch at a cursor.
+  void awaitSamples(const Cursor &at);
+  void countLabels();
+  /// Reads the batch at `unread`, which `reach` has found.
+  void read(const std::vector<std::byte *> &places);
 
-  const Program &program;
-  /// Null for an input that was not asked for, or that other stages read.
-  std::vector<const SampleSource *> sources;
-  std::int64_t batches;
-  std::function<std::int64_t(std::int64_t, std::int64_t)> idOf;
-  Prefetch *prefetch;
+  std::vector<Part> parts;
+  const BatchSequence sequence;
   Reading reading;
-  BatchGrouping grouping;
-  std::vector<Tile> tiles, lastTiles;
-  /// This is the input of the labels if this rank counts them.
-  std::optional<std::size_t> counted;
+  /// True if this rank counts the labels of some entry.
+  bool hasTallies = false;
 
   /// This is null unless workers make the samples.
   std::unique_ptr<SampleQueue> queue;
-  /// For each row that this rank reads of an ordinary and of a last batch, the
-  /// number of ranks on its host that do.
-  std::map<std::int64_t, int> readers, lastReaders;
-  /// These count batches.
-  std::int64_t lookahead = 0, ordered = 0, received = 0, released = 0;
+  Cursor unread, unordered, uncounted;
+  std::int64_t received = 0;
 
   /// One batch is in use while the other is filled.
   Batch slots[2];
@@ -136,7 +189,7 @@ private:
   std::condition_variable changed;
   std::int64_t ready = 0;
   std::int64_t taken = 0;
-  /// Of the batches taken, those that lie in the inputs of a device.
+  /// Of what has been taken, so much lies in the inputs of a device.
   std::int64_t delivered = 0;
   /// These are the tallies of the latest steps that were counted.
   std::map<std::int64_t, LabelTally> tallies;

@@ -19,19 +19,6 @@
 
 using namespace partita;
 
-/// Returns an option that changes the samples of pictures alone, or null.
-static const char *pictureOptionOf(const ImageOptions &images) {
-  if (!images.mean.empty())
-    return "--normalize";
-  if (!images.resize.empty())
-    return "--resize";
-  if (images.interpolation)
-    return "--interpolation";
-  return images.crop == ImageOptions::Crop::randomResized
-             ? "--crop random-resized"
-             : nullptr;
-}
-
 static DataSet emptyDataSet(const DataRequest &request) {
   DataSet data;
   data.sources.resize(request.program.inputs.size());
@@ -40,27 +27,9 @@ static DataSet emptyDataSet(const DataRequest &request) {
   return data;
 }
 
-static void openDataset(const DataRequest &request,
-                        const std::shared_ptr<const SampleServer> &server,
-                        DataSet &data) {
-  ImageOptions images = request.images();
-  const char *option = images.flip   ? "--flip"
-                       : images.crop ? "--crop"
-                                     : pictureOptionOf(images);
-  // The options may be meant for the other data, which are files.
-  const DataOptions &options = request.options;
-  bool hasFiles = !options.evalPath.empty() && !options.path.empty() &&
-                  !DatasetName::parse(request.isHeldOut() ? options.path
-                                                          : options.evalPath);
-  if (option && (!hasFiles || (request.trains && images.flip)))
-    throw Error(option + (" applies to files, and " + data.name) +
-                " is a Dataset; put that among its transforms");
-  PythonDataset::open(request, server, data);
-}
-
 static void openFiles(const DataRequest &request, DataSet &data) {
   auto refusePictureOptions = [&] {
-    if (const char *option = pictureOptionOf(request.images()))
+    if (const char *option = request.pictureOption())
       throw Error(option +
                   (" applies to JPEG and PNG files, and " + data.name) +
                   " holds arrays");
@@ -92,12 +61,10 @@ static DataSet openSamples(const DataRequest &request,
                            const std::shared_ptr<const SampleServer> &server) {
   if (request.path().empty())
     return makeSynthetic(request.program, request.seed);
-  if (const ImageOptions &images = request.options.images;
-      images.pad > 0 && images.crop != ImageOptions::Crop::random)
-    throw Error("--pad needs --crop random");
+  request.checkPadding();
   DataSet data = emptyDataSet(request);
   if (DatasetName::parse(request.path())) {
-    openDataset(request, server, data);
+    PythonDataset::open(request, server, data);
     return data;
   }
   checkGeometry(request);
@@ -110,11 +77,8 @@ static DataSet openSamples(const DataRequest &request,
   return data;
 }
 
-static DataSet openData(const DataRequest &request,
-                        const std::shared_ptr<const SampleServer> &server) {
-  if (referenceInputOf(request.program) && DatasetName::parse(request.path()))
-    throw Error("--loss dpo measures each pair once, and a Dataset may change "
-                "its samples; make the data with partita-torch tokenize");
+DataSet partita::openData(const DataRequest &request,
+                          const std::shared_ptr<const SampleServer> &server) {
   DataSet data = openSamples(request, server);
   splitOff(request, data);
   addReference(request.program, data);

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Both functions find out what kind of data the options name, check it, and
+// These functions find out what kind of data the options name, check it, and
 // throw `Error` for what is missing or does not fit.
 //
 //===----------------------------------------------------------------------===//
@@ -13,12 +13,15 @@
 #ifndef PARTITA_RUNTIME_DATA_OPENDATA_H
 #define PARTITA_RUNTIME_DATA_OPENDATA_H
 
-#include "data/DataOptions.h"
-#include "data/Samples.h"
+#include "data/DataRequest.h"
 
 namespace partita {
 
 class SampleServer;
+
+/// Opens the data for one program; see EntryData.h for several.
+DataSet openData(const DataRequest &request,
+                 const std::shared_ptr<const SampleServer> &server);
 
 /// Inputs that only predictions read may be missing. Only a Dataset needs the
 /// `server`.

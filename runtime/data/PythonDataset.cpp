@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "data/PythonDataset.h"
+#include "data/ValidationSplit.h"
 
 #include "base/HostShare.h"
 #include "data/InputReader.h"
@@ -28,11 +29,15 @@ public:
                 const DataSet &data)
       : dataset(data.dataset),
         reader(request, request.program.inputs[input], data),
-        field(dataset->server->fields[input]), count(data.samples),
+        offset(dataset->server->offsets.at(
+            arrayNameOf(request.program, request.program.inputs[input]))),
+        count(data.samples),
         slot{
-            {request.path(), {field.type, reader.input.tensor.dims}, nullptr}} {
+            {request.path(),
+             {SampleServer::storedType(reader.input), reader.input.tensor.dims},
+             nullptr}} {
     slot.view.dims[0] = 1;
-    slot.view.bytes = elementsOf(reader.dims) * sizeOf(field.type);
+    slot.view.bytes = elementsOf(reader.dims) * sizeOf(slot.view.type);
     reader.fit(slot);
   }
 
@@ -44,8 +49,8 @@ public:
     StoredSamples stored = slot;
     SampleQueue::visit(
         *dataset, ids, [&](std::int64_t id, const std::byte *begin) {
-          stored.view.data = begin + field.offset;
-          stored.firstSample = id % count;
+          stored.view.data = begin + offset;
+          stored.firstSample = dataset->placeOf(id);
           reader.readSample(stored, /*index=*/0, id, part, out);
           out += part.elements() * sizeOf(reader.input.tensor.type);
         });
@@ -54,21 +59,112 @@ public:
 private:
   const std::shared_ptr<PythonDataset> dataset;
   const InputReader reader;
-  const SampleServer::Field field;
-  const std::int64_t count;
+  const std::int64_t offset, count;
   StoredSamples slot;
 };
 
 } // namespace
 
+/// Refuses the options that only files can follow.
+static void checkOptions(const DataRequest &request, const std::string &name) {
+  if (referenceInputOf(request.program))
+    throw Error("--loss dpo measures each pair once, and a Dataset may change "
+                "its samples; make the data with partita-torch tokenize");
+  request.checkPadding();
+  ImageOptions images = request.images();
+  const char *option = images.flip   ? "--flip"
+                       : images.crop ? "--crop"
+                                     : request.pictureOption();
+  // The options may be meant for the other data, which are files.
+  const DataOptions &options = request.options;
+  bool hasFiles = !options.evalPath.empty() && !options.path.empty() &&
+                  !DatasetName::parse(request.isHeldOut() ? options.path
+                                                          : options.evalPath);
+  if (option && (!hasFiles || (request.trains && images.flip)))
+    throw Error(option + (" applies to files, and " + name) +
+                " is a Dataset; put that among its transforms");
+}
+
+/// Gives `data` a source for each input that its samples have.
+static void addSources(const DataRequest &request, const Json &found,
+                       DataSet &data) {
+  const Program &program = request.program;
+  const Json &given = found["inputs"];
+  data.sources.resize(program.inputs.size());
+  for (std::size_t i = 0; i < program.inputs.size(); ++i) {
+    const Input &input = program.inputs[i];
+    std::string array = arrayNameOf(program, input);
+    bool isThere = std::find(given.begin(), given.end(), array) != given.end();
+    if (isThere && request.wants(input))
+      data.sources[i] = std::make_unique<DatasetSource>(request, i, data);
+    else if (request.needs(input))
+      throw Error("sample 0 of " + data.name + " lacks '" + array + "', " +
+                  toString(sampleDims(input.tensor.dims)) + " of " +
+                  nameOf(input.tensor.type) + "; it has " +
+                  stringOrEmpty(found["holds"]) +
+                  ". Give a tuple in the order of the model's inputs, or a "
+                  "dict, whose key --array " +
+                  array + "=KEY names");
+  }
+  if (request.withLabels)
+    prepareLabels(program, data);
+}
+
 void PythonDataset::open(const DataRequest &request,
                          std::shared_ptr<const SampleServer> server,
                          DataSet &data) {
-  const Program &program = request.program;
+  addSources(request, ask(request, std::move(server), data), data);
+}
+
+DataSet PythonDataset::openForEntries(
+    const Entries &entries, const DataRequest &request,
+    const std::shared_ptr<const SampleServer> &server) {
+  DataSet data;
+  data.isOnDisk = true;
+  data.name = "'" + request.path() + "'";
+  const Json found = ask(request, server, data);
+  if (data.batchRows == 0)
+    return data;
+  for (const Json &number : found["entries"]) {
+    DataSet &part = data.sources.empty() ? data : data.others.emplace_back();
+    part.entry = number;
+    part.samples = data.samples;
+    part.dataset = data.dataset;
+    part.name = data.name;
+    addSources({entries[part.entry], request.options, request.seed,
+                request.trains, request.withLabels, request.predicts},
+               found, part);
+  }
+  if (!found.contains("step_rows")) {
+    splitOff(request, data);
+    return data;
+  }
+  if (request.options.validationSplit > 0)
+    throw Error("--validation-split is for samples of one shape, and " +
+                data.name + " has several; give a DataLoader as --eval-data");
+  data.dataset->stepRows = found["step_rows"];
+  data.dataset->allRows = found["all_rows"];
+  return data;
+}
+
+std::int64_t PythonDataset::placeOf(std::int64_t id) const {
+  if (choosesEntries())
+    id = (id >> kRowBits) * batchRows +
+         std::min(id % (1 << kRowBits), batchRows - 1);
+  return id % samples;
+}
+
+Json PythonDataset::ask(const DataRequest &request,
+                        std::shared_ptr<const SampleServer> server,
+                        DataSet &data) {
+  checkOptions(request, data.name);
   PythonDataset &self = *(data.dataset = std::make_shared<PythonDataset>());
   self.server = std::move(server);
   self.name = data.name;
-  self.number = request.options.datasets().front() == request.path() ? 0 : 1;
+  self.number = request.options.datasets().front() == request.path() &&
+                        (request.trains || !self.server->servesTwice)
+                    ? 0
+                    : 1;
   ServerLink link = self.server->connect();
   link.send({{"describe", self.number}});
   Json found = link.receive(&self.memory);
@@ -91,26 +187,9 @@ void PythonDataset::open(const DataRequest &request,
                          (workers == 1 ? " worker makes" : " workers make"));
   for (const Json &note : found["notes"])
     data.notes.push_back(data.name + " " + stringOrEmpty(note));
-  const Json &given = found["inputs"];
-  for (std::size_t i = 0; i < program.inputs.size(); ++i) {
-    const Input &input = program.inputs[i];
-    std::string array = arrayNameOf(program, input);
-    bool isThere = std::find(given.begin(), given.end(), array) != given.end();
-    if (isThere && request.wants(input))
-      data.sources[i] = std::make_unique<DatasetSource>(request, i, data);
-    else if (request.needs(input))
-      throw Error("sample 0 of " + data.name + " lacks '" + array + "', " +
-                  toString(sampleDims(input.tensor.dims)) + " of " +
-                  nameOf(input.tensor.type) + "; it has " +
-                  stringOrEmpty(found["holds"]) +
-                  ". Give a tuple in the order of the model's inputs, or a "
-                  "dict, whose key --array " +
-                  array + "=KEY names");
-  }
   found["host_name"] = hostName();
   self.description = dumpJson(found) + '\n';
-  if (request.withLabels)
-    prepareLabels(program, data);
+  return found;
 }
 
 void PythonDataset::skipTo(std::int64_t id) const {
@@ -208,6 +287,13 @@ void PythonDataset::compareHosts(const Program &program,
   }
   if (fault.empty())
     return;
+  // Each host finds the shape of a batch for itself.
+  if (choosesEntries() &&
+      std::any_of(ofRank.begin(), ofRank.end(), [&](const Json &theirs) {
+        return theirs["host"] != own["host"];
+      }))
+    throw Error(name + fault +
+                ". The hosts might not agree on the shape of a batch");
   if (hostsShareSamples(program, ofRank))
     throw Error(name + fault +
                 ". Hosts share samples in this plan, so they "
@@ -229,18 +315,20 @@ void SampleQueue::order(Dims ids, const std::vector<int> &readers) {
 void SampleQueue::receive() {
   link.send({{"take", 1}});
   Json answer = link.receive();
+  // A batch that has failed holds nothing, and is released like any other.
+  const Dims ids = std::move(ordered.front());
+  ordered.pop_front();
+  received.emplace_back();
   if (answer.is_null())
     throw Error("the Python process of " + dataset.name + " has died");
   if (answer.contains("error")) {
-    std::int64_t id = answer["sample"];
-    id %= dataset.samples;
+    const std::int64_t id = dataset.placeOf(answer["sample"]);
     throw Error((dataset.batchRows > 0
                      ? "batch " + std::to_string(id / dataset.batchRows)
                      : "sample " + std::to_string(id)) +
                 " of " + dataset.name + " " + stringOrEmpty(answer["error"]));
   }
-  const Dims &ids = received.emplace_back(std::move(ordered.front()));
-  ordered.pop_front();
+  received.back() = ids;
   const Json &slots = answer["slots"];
   std::int64_t needed = 0;
   for (std::size_t i = 0; i < ids.size(); ++i) {
@@ -283,6 +371,5 @@ void SampleQueue::visit(const PythonDataset &dataset, const Dims &ids,
     own->receive();
   }
   for (std::int64_t id : ids)
-    visit(id, queue->mapping.get() +
-                  queue->held.at(id).slot * dataset.server->slotBytes);
+    visit(id, queue->slotOf(id));
 }

@@ -29,6 +29,19 @@ public:
   static void open(const DataRequest &request,
                    std::shared_ptr<const SampleServer> server, DataSet &data);
 
+  /// Opens a DataLoader for the entries that its batches need. For a Dataset,
+  /// this returns data without sources or `batchRows`.
+  static DataSet
+  openForEntries(const Entries &entries, const DataRequest &request,
+                 const std::shared_ptr<const SampleServer> &server);
+
+  /// Where batches choose their entry, an id has the row in so many low bits,
+  /// and above them the number of the DataLoader's batch. The workers' module
+  /// loader_steps.py says the same.
+  static constexpr int kRowBits = 20;
+  /// Returns the place in its epoch of the sample with an id, for messages.
+  std::int64_t placeOf(std::int64_t id) const;
+
   /// Returns a line that tells other processes what this host has found.
   const std::string &introduction() const { return description; }
   /// Takes those lines of all ranks, in order. Refuses hosts with other samples
@@ -43,6 +56,10 @@ public:
   std::shared_ptr<const SampleServer> server;
   /// A worker makes so many samples at once.
   std::int64_t jointRows = 1;
+  /// If batches choose their entry, a step takes so many places of BatchOrder,
+  /// and an evaluation has so many rows.
+  std::int64_t stepRows = 0, allRows = 0;
+  bool choosesEntries() const { return stepRows > 0; }
   /// The ranks that get their samples from this host's server.
   std::vector<int> localRanks;
   /// Identifies the samples for checkpoints.
@@ -50,6 +67,10 @@ public:
 
 private:
   friend class SampleQueue;
+
+  /// Makes `data.dataset`, and returns what the server says of it.
+  static Json ask(const DataRequest &request,
+                  std::shared_ptr<const SampleServer> server, DataSet &data);
 
   std::string name, description;
   /// Its place among the server's data sets.
@@ -70,6 +91,10 @@ public:
   /// Waits for the next batch, and holds it.
   void receive();
   void release();
+  /// Returns the slot of a sample that is held.
+  const std::byte *slotOf(std::int64_t id) const {
+    return mapping.get() + held.at(id).slot * dataset.server->slotBytes;
+  }
   /// Ends a `receive`; any thread may call this.
   void interrupt() { link.interrupt(); }
 

@@ -175,34 +175,58 @@ static std::string numpyNameOf(DType type) {
          std::to_string(8 * sizeOf(type));
 }
 
-SampleServer::SampleServer(const Program &program, const DataOptions &options,
-                           std::uint64_t seed, std::string name,
-                           bool hasOtherHosts)
-    : workers(workersFor(program, options)), name(std::move(name)) {
-  constexpr std::int64_t kAlignment = 64;
-  Json request = describeDatasets(options, seed);
-  request["workers"] = workers;
-  request["has_other_hosts"] = hasOtherHosts;
-  request["inputs"] = Json::array();
+static Json describeInputs(const Program &program, const DataOptions &options,
+                           const std::map<std::string, std::int64_t> &offsets) {
+  Json inputs = Json::array();
   for (const Input &input : program.inputs) {
-    DType type =
-        input.tensor.type == DType::bf16 ? DType::f32 : input.tensor.type;
-    Dims dims = sampleDims(input.tensor.dims);
     std::string array = arrayNameOf(program, input);
     auto key = options.arrayNames.find(array);
-    request["inputs"].push_back(
+    inputs.push_back(
         {{"name", array},
-         {"shape", dims},
-         {"dtype", numpyNameOf(type)},
-         {"offset", slotBytes},
+         {"shape", sampleDims(input.tensor.dims)},
+         {"dtype", numpyNameOf(SampleServer::storedType(input))},
+         {"offset", offsets.at(array)},
          {"is_target", isTarget(program, input)},
          {"is_optional", input.onlyPredicts || isNextTokens(program, input)},
          {"key", key == options.arrayNames.end() ? "" : key->second}});
-    fields.push_back({type, slotBytes});
-    slotBytes +=
-        (elementsOf(dims) * std::int64_t(sizeOf(type)) / kAlignment + 1) *
-        kAlignment;
   }
+  return inputs;
+}
+
+SampleServer::SampleServer(const Entries &entries, const DataOptions &options,
+                           std::uint64_t seed, std::string name,
+                           bool hasOtherHosts, bool evaluates)
+    : workers(workersFor(entries.first, options)),
+      servesTwice(
+          evaluates && entries.size() > 1 &&
+          options.datasets() == NameList{options.path} &&
+          (options.evalPath.empty() || options.evalPath == options.path)),
+      name(std::move(name)) {
+  constexpr std::int64_t kAlignment = 64;
+  std::map<std::string, std::int64_t> largest;
+  for (std::size_t entry = 0; entry < entries.size(); ++entry)
+    for (const Input &input : entries[entry].inputs) {
+      std::int64_t &bytes = largest[arrayNameOf(entries[entry], input)];
+      bytes = std::max(bytes, elementsOf(sampleDims(input.tensor.dims)) *
+                                  std::int64_t(sizeOf(storedType(input))));
+    }
+  for (const auto &[array, bytes] : largest) {
+    offsets[array] = slotBytes;
+    slotBytes += (bytes / kAlignment + 1) * kAlignment;
+  }
+  Json request = describeDatasets(options, seed);
+  if (Json &datasets = request["datasets"]; servesTwice)
+    datasets.push_back({datasets[0][0], datasets[0][1], /*evaluates=*/true});
+  request["workers"] = workers;
+  request["has_other_hosts"] = hasOtherHosts;
+  for (bool trains : {true, false})
+    for (const std::size_t entry : entries.select(trains))
+      request["entries"][trains ? "training" : "evaluation"].push_back(
+          {{"number", entry},
+           {"rows",
+            trains ? entries[entry].globalBatch : entries[entry].inputBatch()},
+           {"trains", entries.trains(entry)},
+           {"inputs", describeInputs(entries[entry], options, offsets)}});
   request["slot_bytes"] = slotBytes;
   if (Descriptor listener = newSocket(); callOn(::bind, listener, this->name))
     start(listener, request);
@@ -213,7 +237,10 @@ void SampleServer::start(const Descriptor &listener, const Json &request) {
   // Unlike /dev/shm, which containers keep small, this has no limit of its own.
   Descriptor memory = opened(memfd_create("partita-samples", MFD_CLOEXEC));
   Descriptor script = opened(memfd_create("partita-server", MFD_CLOEXEC));
-  std::string text = serverScript();
+  // With many entries, the request is too long for an argument.
+  std::string text =
+      "import sys\nsys.argv[1] = " + dumpJson(Json(dumpJson(request))) + "\n" +
+      serverScript();
   int ends[] = {-1, -1};
   bool isReady = pwrite(script.get(), text.data(), text.size(), 0) ==
                      ssize_t(text.size()) &&
@@ -243,7 +270,7 @@ void SampleServer::start(const Descriptor &listener, const Json &request) {
   sigset_t none;
   sigemptyset(&none);
   posix_spawnattr_setsigmask(&attributes, &none);
-  std::string words[] = {"sh", "-c", kRunPython, "sh", dumpJson(request)};
+  std::string words[] = {"sh", "-c", kRunPython, "sh", ""};
   std::vector<char *> arguments;
   for (std::string &word : words)
     arguments.push_back(word.data());

@@ -17,6 +17,7 @@
 #define PARTITA_RUNTIME_DATA_SAMPLESERVER_H
 
 #include "base/Descriptor.h"
+#include "base/Entries.h"
 #include "data/DataOptions.h"
 #include "io/Json.h"
 
@@ -49,8 +50,10 @@ public:
 
   /// Starts the server of this host, unless another process has. If the job
   /// `hasOtherHosts`, it describes more samples, for comparison with theirs.
-  SampleServer(const Program &program, const DataOptions &options,
-               std::uint64_t seed, std::string name, bool hasOtherHosts);
+  /// `evaluates` says whether the run does.
+  SampleServer(const Entries &entries, const DataOptions &options,
+               std::uint64_t seed, std::string name, bool hasOtherHosts,
+               bool evaluates);
   SampleServer(const SampleServer &) = delete;
   SampleServer &operator=(const SampleServer &) = delete;
   /// Ends the server if this process has started it.
@@ -59,14 +62,17 @@ public:
   /// The link is dead from the start if the server has ended.
   ServerLink connect() const;
 
-  /// Where a sample of an input lies in a slot.
-  struct Field {
-    DType type;
-    std::int64_t offset;
-  };
-  std::vector<Field> fields;
+  /// Returns the type in which workers store the samples of an input.
+  static DType storedType(const Input &input) {
+    return input.tensor.type == DType::bf16 ? DType::f32 : input.tensor.type;
+  }
+  /// The sample of each array begins here in a slot, whatever its entry.
+  std::map<std::string, std::int64_t> offsets;
   std::int64_t slotBytes = 0;
   const int workers;
+  /// If set, the training data is served a second time, as data set 1, for the
+  /// entries that evaluate.
+  const bool servesTwice;
 
 private:
   void start(const Descriptor &listener, const Json &request);

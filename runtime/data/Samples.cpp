@@ -13,6 +13,13 @@ using namespace partita;
 
 SampleSource::~SampleSource() = default;
 
+const DataSet *DataSet::partFor(std::size_t wanted) const {
+  for (const DataSet &other : others)
+    if (other.entry == wanted)
+      return &other;
+  return entry == wanted ? this : nullptr;
+}
+
 ArrayShard partita::openRawFile(const std::string &path) {
   auto file = std::make_shared<MappedFile>(path);
   ArrayView bytes{

@@ -14,6 +14,7 @@
 #ifndef PARTITA_DATA_SAMPLES_H
 #define PARTITA_DATA_SAMPLES_H
 
+#include "data/BatchOrder.h"
 #include "io/ArrayView.h"
 
 #include <map>
@@ -59,6 +60,7 @@ using ArrayShards = std::vector<ArrayShard>;
 /// Maps a file as an array of bytes. Throws `Error` if it cannot be read.
 ArrayShard openRawFile(const std::string &path);
 
+struct DataOptions;
 class PythonDataset;
 
 /// All inputs of a program from one place.
@@ -92,6 +94,19 @@ struct DataSet {
   std::vector<std::string> warnings;
   /// What a model that is trained on it must keep; see io/TrainingNotes.h.
   std::map<std::string, std::string> description;
+
+  /// The sources are those of this entry's inputs.
+  std::size_t entry = 0;
+  /// If this is set, it chooses an entry for each batch. `others` then have the
+  /// sources of the further entries.
+  std::shared_ptr<BatchOrder> order;
+  std::vector<DataSet> others;
+  /// The sources refer to these options, where they differ from the run's.
+  std::shared_ptr<const DataOptions> options;
+
+  /// Returns this or one of `others`, or null if no batch is for that entry.
+  const DataSet *partFor(std::size_t wanted) const;
+  std::int64_t allSamples() const { return order ? order->samples : samples; }
 };
 
 /// A shape or a shard without its first dimension, which counts samples.

@@ -20,8 +20,10 @@ using namespace partita;
 static constexpr char kLacking[] = "is missing";
 
 /// The weights that the compiler wrote for the program that is running.
-static std::string ownWeightsPath() {
-  return programPath() + ".src/weights.safetensors";
+static std::string ownWeightsPath(std::size_t entry = 0) {
+  return programPath() + ".src/" +
+         (entry == 0 ? "weights" : "entry-" + std::to_string(entry)) +
+         ".safetensors";
 }
 
 static CheckpointKeys readCheckpointKeys() {
@@ -99,7 +101,7 @@ static void checkAdapters(const WeightsFile &file, const Program &program) {
 }
 
 StartValues::StartValues(const Program &program, const std::string &weights,
-                         const VariableFilter &needs)
+                         const VariableFilter &needs, std::size_t entry)
     : program(program) {
   if (!weights.empty()) {
     HubLayout layout{readCheckpointKeys(), adapterFolderOf(weights)};
@@ -119,7 +121,7 @@ StartValues::StartValues(const Program &program, const std::string &weights,
         return !each->fill && !isPassedOn(*each) &&
                (each->isFolded || !chosen || !chosen->find(*each));
       });
-  std::string path = ownWeightsPath();
+  std::string path = ownWeightsPath(entry);
   if (needsOwn && !fileExists(path))
     throw Error("the start values '" + path +
                 "' are missing, which the compiler wrote beside this program; "

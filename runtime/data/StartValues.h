@@ -19,8 +19,9 @@ public:
   /// that does not have everything, the file that came with the program. Throws
   /// one `Error` that lists every variable that is missing or has another
   /// shape. It knows nothing of variables that this process does not need.
+  /// A further `entry` comes with a file of its own.
   StartValues(const Program &program, const std::string &weights,
-              const VariableFilter &needs = {});
+              const VariableFilter &needs = {}, std::size_t entry = 0);
 
   /// Writes a range of a tile of the variable, dense and in its type.
   void read(const Variable &variable, const Tile &tile, Range range,

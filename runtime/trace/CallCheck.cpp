@@ -89,7 +89,7 @@ void CallCheck::beginPhase(const std::string &name, std::int64_t step) {
   list = nullptr;
   if (!expected)
     return;
-  std::pair key(name, step % expected->period());
+  std::tuple key(expected, name, step % expected->period());
   auto it = lists.find(key);
   if (it == lists.end())
     it = lists.emplace(key, expected->calls(rank, name, step)).first;

@@ -52,6 +52,9 @@ public:
   /// Throws `Error` on a difference, on all ranks of the group.
   void compare(std::int64_t number);
 
+  /// Names the certificate of the entry whose phases begin from now on.
+  void expect(const Expected *calls) { expected = calls; }
+
 private:
   struct Group;
   struct Card;
@@ -70,8 +73,9 @@ private:
   const int workers;
   const std::unique_ptr<Stream> stream;
   const Expected *expected;
-  /// By phase and step of the period, for as far as these have begun.
-  std::map<std::pair<std::string, std::int64_t>, std::vector<ExpectedCall>>
+  /// By entry, phase and step of the period, for as far as these have begun.
+  std::map<std::tuple<const Expected *, std::string, std::int64_t>,
+           std::vector<ExpectedCall>>
       lists;
   const std::vector<ExpectedCall> *list = nullptr;
   std::string phase;

@@ -6,12 +6,16 @@
 //===----------------------------------------------------------------------===//
 
 #include "train/AssumptionGuard.h"
+#include "data/PythonDataset.h"
 
 using namespace partita;
 
-AssumptionGuard::AssumptionGuard(const Program &program, Rank &rank)
-    : program(program), rank(rank) {
-  if (program.assumptions.empty())
+AssumptionGuard::AssumptionGuard(const Entries &entries, Rank &rank)
+    : rank(rank) {
+  bool assumes = false;
+  for (std::size_t entry = 0; entry < entries.size(); ++entry)
+    assumes |= !entries[entry].assumptions.empty();
+  if (!assumes)
     return;
   note.emplace(rank.device, sizeof(Violation::kNoNote));
   rank.violationNote = reinterpret_cast<unsigned long long *>(note->data());
@@ -31,7 +35,8 @@ unsigned long long AssumptionGuard::read() const {
 }
 
 static std::string nameSampleOf(const DataSet &data, std::int64_t id) {
-  std::int64_t sample = id % data.samples;
+  std::int64_t sample = data.dataset ? data.dataset->placeOf(id) % data.samples
+                                     : id % data.samples;
   std::string name = "sample " + std::to_string(sample) + " of " + data.name;
   for (const std::unique_ptr<SampleSource> &source : data.sources)
     if (source && !source->fileOf(sample).empty())
@@ -40,7 +45,8 @@ static std::string nameSampleOf(const DataSet &data, std::int64_t id) {
 }
 
 std::string
-AssumptionGuard::describe(const Violation &violation, const DataSet &data,
+AssumptionGuard::describe(const Program &program, const Violation &violation,
+                          const DataSet &data,
                           const std::function<std::int64_t(std::int64_t)> &idAt,
                           const std::string &when) const {
   std::string culprit =

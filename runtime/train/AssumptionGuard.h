@@ -8,6 +8,7 @@
 #ifndef PARTITA_RUNTIME_TRAIN_ASSUMPTIONGUARD_H
 #define PARTITA_RUNTIME_TRAIN_ASSUMPTIONGUARD_H
 
+#include "base/Entries.h"
 #include "data/Samples.h"
 #include "text/Violation.h"
 
@@ -16,7 +17,7 @@ namespace partita {
 /// Owns Rank::violationNote, and must outlive the work on the rank's streams.
 class AssumptionGuard {
 public:
-  AssumptionGuard(const Program &program, Rank &rank);
+  AssumptionGuard(const Entries &entries, Rank &rank);
 
   /// Returns the note as far as it is known, without waiting for a stream.
   unsigned long long read() const;
@@ -26,12 +27,12 @@ public:
 
   /// Returns the error message. `idAt` gives the sample at a place of the
   /// batch, and `when` is such as "at step 3".
-  std::string describe(const Violation &violation, const DataSet &data,
+  std::string describe(const Program &program, const Violation &violation,
+                       const DataSet &data,
                        const std::function<std::int64_t(std::int64_t)> &idAt,
                        const std::string &when) const;
 
 private:
-  const Program &program;
   Rank &rank;
   std::optional<Memory> note;
 };

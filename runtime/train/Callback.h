@@ -20,6 +20,7 @@ namespace partita {
 /// What the host knows of the step that is done.
 struct StepResult {
   std::chrono::steady_clock::time_point start;
+  std::size_t entry = 0;
   /// The time that the step took without its waits.
   double computeSeconds = 0;
   /// The program computes these two. They are 0 on ranks that have no loss.

@@ -73,7 +73,7 @@ public:
         [this] { predict(options.predict, options.predictsToFile()); });
     if (run.isLoggingRank() && !run.signal)
       std::printf("predictions         %lld samples written to '%s'\n",
-                  static_cast<long long>(run.job.evaluation.samples),
+                  static_cast<long long>(run.job.evaluation.allSamples()),
                   options.predict.c_str());
   }
 
@@ -83,6 +83,19 @@ private:
     if (!options.evalsEachEpoch)
       return isDue(step, options.evalEvery);
     return plan && plan->endsEpoch(step);
+  }
+
+  /// Returns the entry of the first batch, which has the results of all.
+  const Program &evaluator() const {
+    const DataSet &data = run.job.evaluation;
+    return run.job
+        .entries[data.order ? data.order->shapeAt(0, 0).entry : data.entry];
+  }
+  /// Throws `Error` unless the current entry `isAlike` that one.
+  void requireAlike(bool isAlike, const std::string &what) const {
+    if (!isAlike)
+      throw AgreedError("the batches of " + run.job.evaluation.name +
+                        " differ in " + what + "; give them one shape");
   }
 
   void evaluate();
@@ -99,6 +112,16 @@ private:
 
 } // namespace
 
+/// Where a model's own loss is a quotient, both its terms come multiplied by
+/// their number, which differs between entries.
+static double factorOfTerms(const Program &program) {
+  for (const auto &[flag, value] : program.settings)
+    if (flag == "--loss" && value.rfind("output:", 0) == 0 &&
+        program.evalWeights)
+      return double(elementsOf(program.evalWeights->dims));
+  return 1;
+}
+
 void Evaluation::evaluate() {
   enum Sum {
     losses,
@@ -112,18 +135,24 @@ void Evaluation::evaluate() {
     count
   };
   double sums[count] = {};
+  const Program &program = evaluator();
   ScoreSums scores(program);
-  auto add = [&](std::int64_t counting) {
+  auto add = [&, &first = program](std::int64_t counting) {
+    const Program &program = run.current();
+    requireAlike(program.evalSums.size() == first.evalSums.size() &&
+                     bool(program.evalCorrect) == bool(first.evalCorrect),
+                 "their metrics");
     auto valuesOf = [&](const std::optional<Tensor> &tensor) {
       return tensor ? countedValuesOf(run, *tensor, counting)
                     : std::vector<float>();
     };
+    const double unit = factorOfTerms(first) / factorOfTerms(program);
     for (float loss : valuesOf(program.evalLoss)) {
-      sums[losses] += loss;
+      sums[losses] += unit * loss;
       ++sums[positions];
     }
     for (float weight : valuesOf(program.evalWeights))
-      sums[weights] += weight;
+      sums[weights] += unit * weight;
     for (float hit : valuesOf(program.evalCorrect))
       sums[hits] += hit;
     for (float entropy : valuesOf(program.evalCrossEntropy))
@@ -136,7 +165,7 @@ void Evaluation::evaluate() {
       if (std::vector<float> values = valuesOf(program.evalSums[i]);
           !values.empty())
         scores.add(i, tileOf(program, program.evalSums[i], run.world.rank),
-                   values);
+                   values, program.inputBatch());
   };
   forEachBatch(run, run.job.evaluation, "eval", &RankProgram::eval,
                batchesPerMeeting(program), add);
@@ -145,7 +174,7 @@ void Evaluation::evaluate() {
   RankLog::Doing doing(run.log, Activity::ranks);
   const OwnData *own = run.job.ownersOf(run.job.evaluation);
   if (run.world.rank == (own ? own->own().ranks.front() : 0))
-    sums[ignored] = double(run.evaluationLabels.ignored());
+    sums[ignored] = double(run.ignoredInEvaluation);
   run.world.sum(sums, count);
   double weight = program.evalWeights ? sums[weights]
                   : program.evalLabelRank && ignorableLabels(program)
@@ -158,7 +187,7 @@ void Evaluation::evaluate() {
                  run.job.evaluation.name.c_str());
   EvaluationResult result;
   result.step = evaluatedStep = state.step;
-  result.samples = own ? own->totalSamples() : run.job.evaluation.samples;
+  result.samples = own ? own->totalSamples() : run.job.evaluation.allSamples();
   result.loss = sums[losses] / weight;
   if (program.evalCorrect)
     result.accuracy = sums[hits] / labels;
@@ -201,7 +230,7 @@ void Evaluation::addCallersMetrics(EvaluationResult &result) {
     else if (metric.first == "dice" || metric.first == "iou")
       (metric.first == "dice" ? result.scores.dice : result.scores.iou).clear();
   }
-  if (std::string problem = checkMetricNames(options, program, names);
+  if (std::string problem = checkMetricNames(options, evaluator(), names);
       !problem.empty() && !run.signal)
     throw CallerError(problem);
 }
@@ -265,19 +294,21 @@ void Evaluation::report(const EvaluationResult &result) {
   printByClass("Dice", result.scores.dice);
   printByClass("IoU", result.scores.iou);
   // It is a figure of sequences, which people do not ask of other labels.
-  if (result.perplexity && program.evalLoss && result.scores.dice.empty() &&
-      program.evalLoss->dims.size() > 1)
+  if (const std::optional<Tensor> &losses = evaluator().evalLoss;
+      result.perplexity && losses && result.scores.dice.empty() &&
+      losses->dims.size() > 1)
     std::printf("\nperplexity          %.6g", *result.perplexity);
   std::printf("\n");
   std::fflush(stdout);
 }
 
 void Evaluation::predict(const std::string &target, bool oneFile) {
+  const Program &program = evaluator();
   std::vector<std::unique_ptr<NpyWriter>> writers;
   if (run.isFirst()) {
     for (const Tensor &tensor : program.predictions) {
       Dims dims = tensor.dims;
-      dims[0] = run.job.evaluation.samples;
+      dims[0] = run.job.evaluation.allSamples();
       writers.push_back(std::make_unique<NpyWriter>(
           oneFile ? target : joinPath(target, fileNameOf(tensor.name) + ".npy"),
           tensor.type, dims));
@@ -285,16 +316,23 @@ void Evaluation::predict(const std::string &target, bool oneFile) {
   }
   // A rank keeps its parts of the predictions until the next meeting.
   struct Part {
+    const Program &entry;
     std::size_t prediction;
     Range counted;
     std::vector<std::byte> bytes;
   };
   std::vector<Part> parts;
-  auto keep = [&](std::int64_t counting) {
+  auto keep = [&, &first = program](std::int64_t counting) {
+    const Program &program = run.current();
     for (std::size_t i = 0; i < program.predictions.size(); ++i) {
       const Tensor &tensor = program.predictions[i];
+      requireAlike(i < first.predictions.size() &&
+                       sampleDims(tensor.dims) ==
+                           sampleDims(first.predictions[i].dims),
+                   "the shape of the prediction '" + tensor.name +
+                       "', which is one array");
       Range counted{0, counting * elementsOf(sampleDims(tensor.dims))};
-      Part &part = parts.emplace_back(Part{i, counted, {}});
+      Part &part = parts.emplace_back(Part{program, i, counted, {}});
       if (tensor.hostBuffer < 0)
         part.bytes = copyOwnedPart(program, tensor, counted, run.rank);
       else
@@ -307,7 +345,7 @@ void Evaluation::predict(const std::string &target, bool oneFile) {
     for (const Part &part : std::exchange(parts, {})) {
       RankLog::Doing doing(run.log, Activity::ranks);
       std::vector<std::byte> whole =
-          gatherParts(program, program.predictions[part.prediction],
+          gatherParts(part.entry, part.entry.predictions[part.prediction],
                       part.counted, part.bytes, run.world);
       if (run.isFirst())
         writers[part.prediction]->append(whole.data(), whole.size());

@@ -23,8 +23,9 @@ public:
 std::int64_t batchesPerMeeting(const Program &program);
 
 /// Runs `work` on each batch of `data`, and then gives `visit` the number of
-/// its samples that count. After `perMeeting` batches and after the last, all
-/// ranks call `meet`. Ends early after a signal, or after `mostBatches`.
+/// its samples that count; RankContext::current is its entry. After
+/// `perMeeting` batches and after the last, all ranks call `meet`. Ends early
+/// after a signal, or after `mostBatches`.
 void forEachBatch(RankContext &run, const DataSet &data, const char *phase,
                   void (RankProgram::*work)(), std::int64_t perMeeting,
                   const std::function<void(std::int64_t)> &visit,

@@ -104,17 +104,19 @@ static std::string digestOfEvaluation(const Program &program,
   return digest.str();
 }
 
-RunIdentity partita::identifyRun(const Program &program, const Options &options,
+RunIdentity partita::identifyRun(const Entries &entries, const Options &options,
                                  ModelValues &model, const DataSet &training,
                                  const DataSet &evaluation) {
+  const Program &program = entries.first;
   RunIdentity identity;
   identity.lr = options.lr;
   identity.settings = {program.settings.begin(), program.settings.end()};
   identity.startWeights = model.startDigest();
   identity.modelWeights = model.ownDigest();
-  identity.data = digestsOfData(program, training);
+  identity.data = digestsOfData(entries[training.entry], training);
   if (options.tracksBest())
-    identity.evaluation = digestOfEvaluation(
-        program, evaluation, identity.settings, options.bestMetric);
+    identity.evaluation =
+        digestOfEvaluation(entries[evaluation.entry], evaluation,
+                           identity.settings, options.bestMetric);
   return identity;
 }

@@ -8,6 +8,7 @@
 #ifndef PARTITA_RUNTIME_TRAIN_IDENTITY_H
 #define PARTITA_RUNTIME_TRAIN_IDENTITY_H
 
+#include "base/Entries.h"
 #include "checkpoint/Index.h"
 #include "data/Samples.h"
 #include "train/ModelValues.h"
@@ -18,7 +19,7 @@ namespace partita {
 /// Identifies the run as this program and command line would begin it. The
 /// digests do not depend on the plan or the batch size. A data set that the run
 /// does not use is empty.
-RunIdentity identifyRun(const Program &program, const Options &options,
+RunIdentity identifyRun(const Entries &entries, const Options &options,
                         ModelValues &model, const DataSet &training,
                         const DataSet &evaluation);
 

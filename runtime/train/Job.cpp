@@ -10,8 +10,8 @@
 #include "base/HostShare.h"
 #include "base/Replicas.h"
 #include "base/ServerGroups.h"
+#include "data/EntryData.h"
 #include "data/FileNames.h"
-#include "data/OpenData.h"
 #include "data/PythonDataset.h"
 #include "io/TrainingNotes.h"
 #include "train/HostMemory.h"
@@ -20,6 +20,7 @@
 #include "train/Vote.h"
 
 #include <algorithm>
+#include <filesystem>
 
 using namespace partita;
 
@@ -45,15 +46,20 @@ void Job::openInputs(const std::string &serverName,
   std::shared_ptr<const SampleServer> server;
   if (!options.data.datasets().empty())
     server = std::make_shared<SampleServer>(
-        program, options.data, options.seed, serverName,
-        /*hasOtherHosts=*/ranksOnMachine < program.ranks());
+        entries, options.data, options.seed, serverName,
+        /*hasOtherHosts=*/ranksOnMachine < program.ranks(),
+        options.evaluates() || !options.predict.empty());
   values.emplace(program, options.weights, needs);
   if (options.trains()) {
     if (!options.schedule.table.empty())
       scheduleTable = {options.schedule.table, program.scheduleColumns};
     if (!options.optimizerState.empty() && !checkpoints.resumed)
       optimizerStart.emplace(program, options.optimizerState);
-    training = openTrainingData(program, options.data, options.seed, server);
+    training = openForEntries(entries,
+                              {program, options.data, options.seed,
+                               /*trains=*/true, /*withLabels=*/true,
+                               /*predicts=*/false},
+                              server);
   }
   if (options.evaluates() || !options.predict.empty()) {
     // The best step is told by the subset val of --data, if it has one.
@@ -62,16 +68,18 @@ void Job::openInputs(const std::string &serverName,
                           source.validationSplit == 0;
     if (choosesBlindly && options.predict.empty() && !server)
       source.evalPath = source.path;
-    evaluation = openEvaluationData(
-        program, source, options.seed,
-        /*withLabels=*/options.evaluates(),
-        !options.predict.empty() || options.asksForMetrics, server);
+    evaluation = openForEntries(
+        entries,
+        {program, source, options.seed, /*trains=*/false,
+         /*withLabels=*/options.evaluates(),
+         /*predicts=*/!options.predict.empty() || options.asksForMetrics},
+        server);
     if (evaluation.isEndless)
       throw Error(evaluation.name + " is the stream to train on, which has no "
                                     "end; give another as --eval-data");
     if (evaluation.samples == 0)
       throw Error(evaluation.name + " has no samples to evaluate");
-    if (choosesBlindly && evaluation.samples == training.samples)
+    if (choosesBlindly && evaluation.allSamples() == training.allSamples())
       evaluation.notes.emplace_back(
           "the best step is chosen on --data; unless that has a subset val, "
           "this is the training data, so give --eval-data or "
@@ -80,8 +88,14 @@ void Job::openInputs(const std::string &serverName,
   if (options.debugCollectives) {
     std::string certificate =
         options.certificate.empty() ? findCertificate() : options.certificate;
-    if (!certificate.empty())
-      expected = std::make_unique<Expected>(certificate, program);
+    for (std::size_t entry = 0; entry < entries.size() && !certificate.empty();
+         ++entry) {
+      std::filesystem::path path = certificate;
+      if (entry > 0)
+        path.replace_filename("entry-" + std::to_string(entry) +
+                              ".certificate.json");
+      expected.push_back(std::make_unique<Expected>(path, entries[entry]));
+    }
   }
 }
 
@@ -90,15 +104,20 @@ void Job::divideData(
     const std::function<std::string(const std::string &)> &collect) {
   if (data.sources.empty())
     return;
+  if (options.ownData && (data.order || data.entry > 0))
+    throw Error("--own-data takes batches of one shape; compile for one");
   std::string datasets =
       collect(data.dataset ? data.dataset->introduction() : "");
   if (options.ownData)
     owners.try_emplace(&data, program, data, rank,
                        collect(OwnData::introduce(program, data)));
-  if (data.dataset)
-    data.dataset->compareHosts(program, datasets, data,
-                               options.ownData ? ranksOfModel(program, rank)
-                                               : std::vector<int>());
+  if (!data.dataset)
+    return;
+  data.dataset->compareHosts(entries[data.entry], datasets, data,
+                             options.ownData ? ranksOfModel(program, rank)
+                                             : std::vector<int>());
+  for (const DataSet &other : data.others)
+    other.dataset->localRanks = data.dataset->localRanks;
 }
 
 const OwnData *Job::ownersOf(const DataSet &data) const {
@@ -167,7 +186,7 @@ void Job::describe(const std::string &digests) {
            {}};
   describeReplicas(program, index);
   if (resumed || checkpoints.store)
-    index.identity = identifyRun(program, options, model, training, evaluation);
+    index.identity = identifyRun(entries, options, model, training, evaluation);
   if (outerOptimizer)
     outerOptimizer->describe(index.identity);
   // Which site has rank 0 must not matter.
@@ -244,8 +263,10 @@ void Job::compareFiles(World &world) const {
   std::int64_t budget =
       std::max(options.data.checkedBytes, DataOptions::kQuickCheck);
   for (const DataSet *data : {&training, &evaluation})
-    if (data->isOnDisk && !data->dataset && !options.ownData)
-      compareDataFiles(world, *data, budget);
+    for (std::size_t entry = 0; entry < entries.size(); ++entry)
+      if (const DataSet *part = data->partFor(entry);
+          part && part->isOnDisk && !part->dataset && !options.ownData)
+        compareDataFiles(world, *part, budget);
   compareStartValues(world, program, *values, budget);
 }
 

@@ -8,6 +8,7 @@
 #ifndef PARTITA_RUNTIME_TRAIN_JOB_H
 #define PARTITA_RUNTIME_TRAIN_JOB_H
 
+#include "base/Entries.h"
 #include "base/Launch.h"
 #include "checkpoint/Saver.h"
 #include "comm/relay/Sites.h"
@@ -25,10 +26,10 @@ namespace partita {
 /// The options and the open files of a run. It is filled before ranks start.
 class Job {
 public:
-  Job(const Program &program, Options options, const Backend &backend,
+  Job(const Entries &entries, Options options, const Backend &backend,
       Failure &failure)
-      : program(program), options(std::move(options)), backend(backend),
-        failure(failure) {}
+      : entries(entries), program(entries.first), options(std::move(options)),
+        backend(backend), failure(failure) {}
 
   /// Opens the files for ranks that are threads of this process.
   void openForThreads();
@@ -47,6 +48,8 @@ public:
   /// Calls Saver::rescue if there is a saver. Any thread may call this.
   void rescue();
 
+  const Entries entries;
+  /// This is the first entry, which describes the state.
   const Program &program;
   Options options;
   const Backend &backend;
@@ -73,8 +76,9 @@ public:
   std::optional<StepPlan> plan;
   /// Only DiLoCo has this.
   std::optional<OuterOptimizer> outerOptimizer;
-  /// --debug-collectives compares with these; null without a certificate.
-  std::unique_ptr<Expected> expected;
+  /// --debug-collectives compares with these, by entry; empty without
+  /// certificates.
+  std::vector<std::unique_ptr<Expected>> expected;
   RunCheckpoints checkpoints;
   /// A rank has no beacon if it cannot talk beside its steps, or does not
   /// train.

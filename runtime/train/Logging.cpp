@@ -44,8 +44,11 @@ private:
   void greet() const;
   void tellScale(double scale, bool wasSkipped);
 
-  /// These lines wait for the figures of the whole job.
-  std::deque<Metrics::Step> openLines;
+  /// These lines and their entries wait for the figures of the whole job.
+  std::deque<std::pair<Metrics::Step, std::size_t>> openLines;
+  /// Each entry has run so many steps.
+  std::vector<std::int64_t> steps =
+      std::vector<std::int64_t>(run.job.entries.size());
   /// True once a step has been logged in which some rank had a fault.
   bool isPastFault = false;
   std::optional<double> lossScale;
@@ -96,7 +99,7 @@ void Logging::greet() const {
                 hostName().c_str());
   if (run.checks)
     std::printf("each collective is compared across ranks before it begins%s\n",
-                run.job.expected
+                !run.job.expected.empty()
                     ? ", and with the certificate"
                     : "; there is no certificate beside the program");
   const std::vector<std::string> &notes = run.job.training.notes;
@@ -133,7 +136,7 @@ static std::int64_t tokensOfSample(const Program &program) {
 void Logging::onTrainBegin() {
   takenRoutes().reset();
   run.progress.emplace(!run.isLoggingRank(), /*rewrites=*/run.job.oneProcess,
-                       *plan, tokensOfSample(program));
+                       *plan);
   if (const auto &outer = run.job.outerOptimizer;
       outer && run.isLoggingRank() && plan->first == 0) {
     std::printf("outer step          %lld rounds of %lld steps, with rate %g "
@@ -144,12 +147,14 @@ void Logging::onTrainBegin() {
     if (std::string warning = outer->judge(); !warning.empty())
       std::fprintf(stderr, "warning: %s\n", warning.c_str());
   }
-  if (run.isLoggingRank() && plan->samples % plan->batch != 0 &&
-      !plan->isEndless)
+  const BatchOrder *order = run.job.training.order.get();
+  if (const std::int64_t rest =
+          order ? order->leftOut : plan->samples % plan->batch;
+      run.isLoggingRank() && rest != 0 && !plan->isEndless)
     std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
                 "a batch\n",
-                static_cast<long long>(plan->samples % plan->batch),
-                static_cast<long long>(plan->samples));
+                static_cast<long long>(rest),
+                static_cast<long long>(order ? order->samples : plan->samples));
   if (run.isLoggingRank() && plan->first > 0 && plan->first == plan->last)
     std::printf("note: no step is left; --steps and --epochs count from the "
                 "start of the whole run\n");
@@ -168,11 +173,14 @@ void Logging::onStepEnd(StepResult &result) {
     return;
   if (program.lossScale && run.fault.step >= state.step)
     tellScale(result.nextLossScale, result.unscale == 0);
-  openLines.push_back(
-      {state.step, plan->positionAfter(state.step - 1).epoch + 1, /*loss=*/0,
-       run.scheduleAfter(state.step - 1)["lr"], state.seconds,
-       double(plan->batch) / secondsSince(result.start), result.hostNorm,
-       lossScale});
+  ++steps[result.entry];
+  const std::int64_t batch = run.job.entries[result.entry].globalBatch;
+  openLines.emplace_back(
+      Metrics::Step{state.step, plan->positionAfter(state.step - 1).epoch + 1,
+                    /*loss=*/0, run.scheduleAfter(state.step - 1)["lr"],
+                    state.seconds, double(batch) / secondsSince(result.start),
+                    result.hostNorm, lossScale},
+      result.entry);
 }
 
 void Logging::tellScale(double scale, bool wasSkipped) {
@@ -190,8 +198,10 @@ void Logging::tellScale(double scale, bool wasSkipped) {
 void Logging::onLog(const StepFigures &figures) {
   if (!run.isFirst())
     return;
-  Metrics::Step line = openLines.front();
+  auto [line, entry] = openLines.front();
   openLines.pop_front();
+  const Program &shape = run.job.entries[entry];
+  run.progress->count(shape.globalBatch, tokensOfSample(shape));
   if (isPastFault || run.fault.step < line.step)
     return;
   isPastFault = figures.faults > 0;
@@ -239,7 +249,7 @@ void Logging::onTrainEnd() {
                run.parts.traffic.peakRate(),
                double(run.parts.traffic.totalBytes() + run.mixedBytes),
                run.steps->dataSeconds(),
-               program.arenaBytes[run.rank.rankClass],
+               run.job.entries.bytesOf(&Program::arenaBytes, run.rank.index),
                static_cast<std::int64_t>(run.arena.size()),
                peakMemory,
                takenRoutes()};
@@ -249,7 +259,13 @@ void Logging::onTrainEnd() {
   if (!run.isFirst())
     return;
   closing.steps = state.step - plan->first;
-  closing.samples = closing.steps * program.globalBatch;
+  std::string byEntry;
+  for (std::size_t entry = 0; entry < steps.size(); ++entry) {
+    closing.samples += steps[entry] * run.job.entries[entry].globalBatch;
+    byEntry += (entry > 0 ? ", " : "") + std::to_string(steps[entry]);
+  }
+  if (run.job.training.order && run.isLoggingRank())
+    std::printf("steps by entry      %s\n", byEntry.c_str());
   closing.lowestUtilisation = 2;
   if (run.job.training.dataset)
     closing.dataAdvice = "; try more --workers, or cache what all epochs share";

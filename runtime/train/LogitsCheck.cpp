@@ -26,19 +26,27 @@ public:
 
   void onTrainBegin() override {
     for (const auto &[name, value] : program.settings)
-      for (const Tensor &output : program.predictions)
-        if (name == kAssumedLogitsSetting && output.name == value &&
+      for (std::size_t i = 0; i < program.predictions.size(); ++i)
+        if (const Tensor &output = program.predictions[i];
+            name == kAssumedLogitsSetting && output.name == value &&
             output.type == DType::f32 && output.hostBuffer < 0 &&
             state.step == 0)
-          check(output);
+          check(i);
   }
 
 private:
-  void check(const Tensor &output) {
+  void check(std::size_t prediction) {
     const DataSet &data = run.job.training;
+    const BatchShape first =
+        data.order ? data.order->shapeAt(0, 0) : BatchShape{data.entry};
+    const Program &program = run.job.entries[first.entry];
+    if (!first.error.empty() || prediction >= program.predictions.size())
+      return;
+    const Tensor &output = program.predictions[prediction];
     // Without all its inputs, a prediction would read what the arena holds.
     for (std::size_t i = 0; i < program.inputs.size(); ++i)
-      if (program.inputs[i].onlyPredicts && !data.sources[i])
+      if (program.inputs[i].onlyPredicts &&
+          !data.partFor(first.entry)->sources[i])
         return;
     std::int64_t isOutside = 0;
     auto look = [&](std::int64_t counting) {

@@ -87,17 +87,23 @@ Communicator &Rank::communicator(std::initializer_list<const char *> axes) {
   if (std::all_of(indices.begin(), indices.end(),
                   [this](int axis) { return grid()[axis].size == 1; }))
     return alone();
-  if (index >= parts.program.workers())
-    return make({index});
-  return make(groupAlong(grid(), index, indices));
+  return parts.share(indices, [&]() -> Communicator & {
+    return make(index >= parts.program.workers()
+                    ? std::vector{index}
+                    : groupAlong(grid(), index, indices));
+  });
 }
 
 // One group serves every pair. A backend connects only those that exchange
 // messages.
 Pipe::Pipe(Rank &rank)
-    : Pipe(rank.make(ranksOfModel(rank.parts.program, rank.index)),
+    : Pipe(rank.parts.share(/*axes=*/{},
+                            [&]() -> Communicator & {
+                              return rank.make(
+                                  ranksOfModel(rank.parts.program, rank.index));
+                            }),
            rank.compute, rank.comm, rank.arena, rank.observer) {
-  rank.parts.pipe = this;
+  rank.parts.pipes.push_back(this);
   numberPeersInJob();
 }
 

@@ -28,22 +28,30 @@ static std::unique_ptr<SyncMethod> makeSyncMethod(const Job &job, Rank &rank,
                                       makeLockstepVote(rank, world));
 }
 
+static bool offloads(const Entries &entries) {
+  for (std::size_t entry = 0; entry < entries.size(); ++entry)
+    if (!entries[entry].hostArenaBytes.empty())
+      return true;
+  return false;
+}
+
 RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
     : job(job), program(job.program), world(world), log(log),
       device(job.backend.makeDevice(
           world.rank, {localRank, job.threads, job.overlaps}, job.failure)),
-      arena(*device, static_cast<std::size_t>(
-                         program.arenaBytes[program.classOfRank[world.rank]])),
+      arena(*device, static_cast<std::size_t>(job.entries.bytesOf(
+                         &Program::arenaBytes, world.rank))),
       compute(device->makeCompute()), comm(device->makeComm(*compute)),
-      hostArena(program.hostArenaBytes.empty()
-                    ? nullptr
-                    : device->makeHostArena(
-                          std::size_t(hostArenaBytesOf(program, world.rank)),
-                          *compute)),
+      hostArena(offloads(job.entries)
+                    ? device->makeHostArena(
+                          std::size_t(job.entries.bytesOf(
+                              &Program::hostArenaBytes, world.rank)),
+                          *compute)
+                    : nullptr),
       checks(job.options.debugCollectives
                  ? std::make_unique<CallCheck>(
                        world.rank, program.classOfRank[world.rank], *device,
-                       job.expected.get(), program.workers())
+                       /*expected=*/nullptr, program.workers())
                  : nullptr),
       parts{program, job.backend,  world,          *device, *compute,
             *comm,   arena.data(), job.failure,    {},      {},
@@ -67,8 +75,8 @@ RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
     job.optimizerStart->load(rank);
     state.plateau = job.optimizerStart->plateau;
   }
-  steps = std::make_unique<StepRunner>(program, rank, log, checks.get(),
-                                       job.overlaps);
+  steps = std::make_unique<StepRunner>(job, rank, log, checks.get(),
+                                       [this] { parts.beginEntry(); });
   if (hasAverages(program))
     average.emplace(program, rank, steps->emitted().ownedShards(), world, log);
 }
@@ -111,7 +119,7 @@ double RankContext::waitedSeconds() const {
 }
 
 std::vector<float> RankContext::valuesOf(const Tensor &tensor) const {
-  LocalShard shard = shardOf(program, tensor, world.rank);
+  LocalShard shard = shardOf(current(), tensor, world.rank);
   std::vector<std::byte> bytes(shard.range.size() * sizeOf(tensor.type));
   rank.read(bytes.data(), shard.offset, bytes.size());
   return floatsOf(bytes, tensor.type);
@@ -119,7 +127,8 @@ std::vector<float> RankContext::valuesOf(const Tensor &tensor) const {
 
 float RankContext::numberOf(const Tensor &tensor) const {
   float number = 0;
-  rank.read(&number, tensor.offsets[rank.rankClass], sizeof(number));
+  rank.read(&number, tensor.offsets[current().classOfRank[rank.index]],
+            sizeof(number));
   return number;
 }
 

@@ -54,7 +54,9 @@ struct RankContext {
   /// Returns the seconds that this rank has waited for others and for data.
   double waitedSeconds() const;
 
-  /// Returns this rank's shard of an f32 tensor.
+  /// Returns the entry that has run last. Its results are in the arena.
+  const Program &current() const { return job.entries[steps->entry()]; }
+  /// Returns this rank's shard of an f32 tensor of that entry.
   std::vector<float> valuesOf(const Tensor &tensor) const;
   /// Returns the one f32 that a tensor holds.
   float numberOf(const Tensor &tensor) const;
@@ -78,13 +80,15 @@ struct RankContext {
   Rank::Parts parts;
   Rank rank;
   GradientGuard guard;
-  AssumptionGuard assumptions{program, rank};
+  AssumptionGuard assumptions{job.entries, rank};
   const std::unique_ptr<SyncMethod> sync;
   std::unique_ptr<StepRunner> steps;
-  /// This is null unless a step may be issued before the last one is done.
-  std::unique_ptr<Readback> readback;
-  LabelCounts trainingLabels, evaluationLabels;
-  /// This takes the place of the first if labels are counted in each step.
+  /// Each entry has one of these if a step may be issued before the last one is
+  /// done.
+  std::vector<std::unique_ptr<Readback>> readbacks;
+  std::int64_t ignoredInEvaluation = 0;
+  LabelCounts trainingLabels;
+  /// This takes the place of those counts if labels are counted in each step.
   std::optional<LabelSums> labelSums;
 
   RunState state;

@@ -44,8 +44,28 @@ struct Rank::Parts {
   /// this rank alone.
   std::vector<Communicator *> peers = {};
   Communicator *resting = nullptr;
-  /// That of the emitted program; null without stages.
-  Pipe *pipe = nullptr;
+  /// With stages, each entry has one of these.
+  std::vector<Pipe *> pipes = {};
+
+  /// The entries of a program share their groups: the nth that one asks for
+  /// over some axes is the nth of any other.
+  struct Groups {
+    std::vector<Communicator *> made;
+    std::size_t asked = 0;
+  };
+  std::map<std::vector<int>, Groups> groups = {};
+  void beginEntry() {
+    for (auto &each : groups)
+      each.second.asked = 0;
+  }
+  /// Returns the next group of an entry, which `make` makes if it is new.
+  Communicator &share(const std::vector<int> &axes,
+                      const std::function<Communicator &()> &make) {
+    Groups &over = groups[axes];
+    if (over.asked == over.made.size())
+      over.made.push_back(&make());
+    return *over.made[over.asked++];
+  }
 };
 
 } // namespace partita

@@ -73,12 +73,13 @@ static void scanLabels(RankContext &run) {
   const Job &job = run.job;
   auto scan = [&](LabelCounts &counts, const DataSet &data, std::int64_t places,
                   const LabelCounts::Order &order) {
+    const Program &program = job.entries[data.entry];
     if (!job.options.ownData) {
       run.signal =
-          counts.scan(run.program, data, places, order, run.world, run.log);
+          counts.scan(program, data, places, order, run.world, run.log);
       return;
     }
-    counts.scan(run.program, data, places, order,
+    counts.scan(program, data, places, order,
                 *job.backend.makeThreadWorlds(1, job.failure).front(), run.log);
     run.agree();
   };
@@ -97,19 +98,37 @@ static void scanLabels(RankContext &run) {
       scan(run.trainingLabels, job.training, plan.samples, inFileOrder);
   }
   // An evaluation that ranks its labels counts them itself.
-  if (job.options.evaluates() && !run.signal &&
-      !(run.program.evalLabelRank &&
-        countsLabelsPerStep(run.program, job.evaluation)))
-    scan(run.evaluationLabels, job.evaluation, job.evaluation.samples,
-         inFileOrder);
+  const DataSet &held = job.evaluation;
+  const Program &evaluator = job.entries[held.entry];
+  if (!job.options.evaluates() || run.signal || !ignorableLabels(evaluator) ||
+      (evaluator.evalLabelRank && countsLabelsPerStep(evaluator, held)))
+    return;
+  if (!held.order) {
+    LabelCounts counts;
+    scan(counts, held, held.samples, inFileOrder);
+    run.ignoredInEvaluation = counts.ignored();
+    return;
+  }
+  BatchOrder &order = *held.order;
+  for (std::int64_t place = 0; place < order.places && !run.signal;
+       place += order.stride) {
+    const BatchShape shape = order.shapeAt(/*epoch=*/0, place);
+    if (!shape.error.empty())
+      throw Error(shape.error);
+    LabelCounts counts;
+    scan(counts, *held.partFor(shape.entry), shape.rows, [&](std::int64_t row) {
+      return order.sampleAt(/*epoch=*/0, place, row);
+    });
+    run.ignoredInEvaluation += counts.ignored();
+  }
 }
 
 void partita::runRank(RankContext &run, const Callbacks &callbacks,
                       const TargetChecks &checks) {
   const Job &job = run.job;
-  if (run.parts.pipe) {
+  for (Pipe *pipe : run.parts.pipes) {
     RankLog::Doing doing(run.log, Activity::comm);
-    run.parts.pipe->connect();
+    pipe->connect();
   }
   chooseKernels(run, checks);
   run.steps->prepare(run.world, !lacksPinnedMemory(run) && allowsGraphs(run));

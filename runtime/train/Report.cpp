@@ -212,10 +212,9 @@ static std::string durationOf(double seconds) {
   return text;
 }
 
-ProgressLine::ProgressLine(bool quiet, bool rewrites, const StepPlan &plan,
-                           std::int64_t tokensOfSample)
+ProgressLine::ProgressLine(bool quiet, bool rewrites, const StepPlan &plan)
     : quiet(quiet), terminal(rewrites && isatty(STDOUT_FILENO)), plan(plan),
-      tokensOfSample(tokensOfSample), last(std::chrono::steady_clock::now()) {}
+      last(std::chrono::steady_clock::now()) {}
 
 void ProgressLine::step(std::int64_t done, double loss, double seconds) {
   if (quiet)
@@ -231,14 +230,14 @@ void ProgressLine::step(std::int64_t done, double loss, double seconds) {
   if (!epochEnds && silent < (terminal ? 0.2 : 5.0))
     return;
   last = now;
-  double rate =
-      seconds > 0 ? double((done - plan.first) * plan.batch) / seconds : 0;
+  double rate = seconds > 0 ? double(samples) / seconds : 0;
   double left = double(plan.last - done) * seconds / double(done - plan.first);
-  std::string tokens =
-      tokensOfSample > 0
-          ? "  " + std::to_string(std::llround(rate * double(tokensOfSample))) +
-                " tokens/s"
-          : "";
+  std::string tokenRate =
+      tokens > 0 ? "  " +
+                       std::to_string(std::llround(rate * double(tokens) /
+                                                   double(samples))) +
+                       " tokens/s"
+                 : "";
   char text[240];
   int length =
       std::snprintf(text, sizeof(text),
@@ -246,7 +245,7 @@ void ProgressLine::step(std::int64_t done, double loss, double seconds) {
                     "  loss %.6g  %.4g samples/s%s  %s left",
                     epoch, plan.positionAfter(plan.last - 1).epoch + 1, inEpoch,
                     plan.isEndless ? plan.last : plan.perEpoch, loss, rate,
-                    tokens.c_str(), durationOf(left).c_str());
+                    tokenRate.c_str(), durationOf(left).c_str());
   if (epochEnds)
     std::snprintf(text + length, sizeof(text) - length, "  (mean loss %.6g)",
                   epochLoss / double(epochCount));

@@ -122,9 +122,13 @@ class ProgressLine {
 public:
   /// `rewrites` is set where standard output may be a terminal; mpirun gives
   /// its processes one even when nobody looks at it.
-  ProgressLine(bool quiet, bool rewrites, const StepPlan &plan,
-               std::int64_t tokensOfSample = 0);
+  ProgressLine(bool quiet, bool rewrites, const StepPlan &plan);
 
+  /// Counts the work of a step. Samples that are no text have 0 tokens.
+  void count(std::int64_t newSamples, std::int64_t tokensOfSample) {
+    samples += newSamples;
+    tokens += newSamples * tokensOfSample;
+  }
   /// Called after each step. On a terminal the line is rewritten in place a few
   /// times per second, elsewhere a new one is written every few seconds.
   void step(std::int64_t done, double loss, double seconds);
@@ -136,8 +140,7 @@ private:
   bool quiet;
   bool terminal;
   const StepPlan &plan;
-  /// This is 0 for samples that are no text.
-  std::int64_t tokensOfSample;
+  std::int64_t samples = 0, tokens = 0;
   std::chrono::steady_clock::time_point last;
   bool open = false;
   double epochLoss = 0;

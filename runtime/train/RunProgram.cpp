@@ -14,7 +14,6 @@
 
 #include "base/Replicas.h"
 #include "base/Signals.h"
-#include "base/TableCheck.h"
 #include "train/RankRun.h"
 #include "train/Supervisor.h"
 
@@ -197,11 +196,24 @@ static Backend withChannel(Backend backend, const Options &options,
 
 int partita::runProgramOn(int argc, char **argv, const Program &program,
                           const Backend &backend) {
-  return runProgramOn(argc, argv, program, backend, TargetChecks());
+  return runProgramOn(argc, argv, Entries(program), backend, TargetChecks());
 }
 
-int partita::runProgramOn(int argc, char **argv, const Program &program,
+/// Returns the program against which options are checked. It has the metrics of
+/// the entry that evaluates.
+static Program withResultsOfEvaluation(const Entries &entries) {
+  Program program = entries.first;
+  const Program &evaluator = entries[entries.select(/*forTraining=*/false)[0]];
+  for (auto result : {&Program::evalLoss, &Program::evalCorrect,
+                      &Program::evalLabelRank, &Program::evalCrossEntropy})
+    program.*result = evaluator.*result;
+  program.evalSums = evaluator.evalSums;
+  return program;
+}
+
+int partita::runProgramOn(int argc, char **argv, const Entries &entries,
                           const Backend &targets, const TargetChecks &checks) {
+  const Program &program = entries.first;
   std::string executable = argc > 0 ? argv[0] : program.name;
   executable = executable.substr(executable.find_last_of('/') + 1);
   std::optional<Launch> launch = detectLaunch();
@@ -209,7 +221,7 @@ int partita::runProgramOn(int argc, char **argv, const Program &program,
   Options options;
   Backend backend = targets;
   try {
-    options = parseOptions(argc, argv, program);
+    options = parseOptions(argc, argv, withResultsOfEvaluation(entries));
     if (!options.help.empty()) {
       if (speaks)
         std::fputs(options.help.c_str(), stdout);
@@ -221,7 +233,7 @@ int partita::runProgramOn(int argc, char **argv, const Program &program,
                     describeLibraries(checks, backend.processes).c_str());
       return 0;
     }
-    checkTables(program);
+    entries.check();
     if (options.listsReplicas) {
       for (int rank = 0; speaks && rank < program.ranks(); ++rank)
         std::printf("%d\n", replicaOf(program, rank));
@@ -247,7 +259,7 @@ int partita::runProgramOn(int argc, char **argv, const Program &program,
   }
   SignalThread signals;
   Failure failure;
-  Job job(program, std::move(options), backend, failure);
+  Job job(entries, std::move(options), backend, failure);
   if (launch && backend.processes)
     return runAsProcess(executable, job, checks, *launch,
                         {argv + std::min(argc, 1), argv + argc});

@@ -8,13 +8,14 @@
 #ifndef PARTITA_RUNTIME_TRAIN_RUNPROGRAM_H
 #define PARTITA_RUNTIME_TRAIN_RUNPROGRAM_H
 
+#include "base/Entries.h"
 #include "train/SelfCheck.h"
 
 namespace partita {
 
 /// Does what the function of partita/backend.h does, for a target that has
 /// checks of its own.
-int runProgramOn(int argc, char **argv, const Program &program,
+int runProgramOn(int argc, char **argv, const Entries &entries,
                  const Backend &backend, const TargetChecks &checks);
 
 } // namespace partita

@@ -31,11 +31,17 @@ ScoreSums::ScoreSums(const Program &program) : program(program) {
 }
 
 void ScoreSums::add(std::size_t number, const Tile &tile,
-                    const std::vector<float> &values) {
+                    const std::vector<float> &values, std::int64_t batch) {
+  // Both terms of a quotient come multiplied by the size of their batch.
+  const std::string &name = program.evalSums[number].name;
+  const bool isOfQuotient =
+      !find(sums::kDivisor + name.substr(name.find(':') + 1)).empty();
+  const double unit =
+      isOfQuotient ? double(program.inputBatch()) / double(batch) : 1;
   std::int64_t first = tile.start.size() > 1 ? tile.start[1] : 0;
   std::size_t width = sampleTile(tile).elements();
   for (std::size_t i = 0; i < values.size(); ++i)
-    columns[number][first + i % width] += values[i];
+    columns[number][first + i % width] += unit * values[i];
 }
 
 std::vector<double> ScoreSums::find(const std::string &name) const {

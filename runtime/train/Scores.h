@@ -40,7 +40,7 @@ public:
 
   /// Adds the rows of `values`, which lie in a `tile` of the sum `number`.
   void add(std::size_t number, const Tile &tile,
-           const std::vector<float> &values);
+           const std::vector<float> &values, std::int64_t batch);
   /// All ranks call this after the last of `samples`.
   Scores finish(World &world, std::int64_t samples);
   /// Returns the scores of the sums as they are.

@@ -27,15 +27,21 @@ static std::int64_t samplesOfEpoch(const OwnData &own, std::int64_t batch,
 StepPlan::StepPlan(const Options &options, const DataSet &data,
                    std::int64_t batch, const RunState &start,
                    const OwnData *own)
-    : samples(own ? samplesOfEpoch(*own, batch, start) : data.samples),
-      batch(batch), perEpoch(samples / batch), first(start.step),
+    : samples(own          ? samplesOfEpoch(*own, batch, start)
+              : data.order ? data.order->places
+                           : data.samples),
+      batch(data.order ? data.order->stride : batch),
+      perEpoch(data.order ? data.order->batchesFrom(0) : samples / batch),
+      first(start.step),
       last(std::max(first, options.steps.value_or(INT64_MAX))),
-      isEndless(data.isEndless), options(options),
+      isEndless(data.isEndless), options(options), data(data),
       shuffles(options.data.shuffle && data.batchRows == 0),
       origin(start.position),
-      rest(std::max<std::int64_t>(0, samples - origin.sample) / batch),
+      rest(data.order
+               ? data.order->batchesFrom(origin.sample)
+               : std::max<std::int64_t>(0, samples - origin.sample) / batch),
       own(own), drawnAtStart(start.drawn) {
-  if (data.batchRows > 0 && batch % data.batchRows != 0)
+  if (!data.order && data.batchRows > 0 && batch % data.batchRows != 0)
     throw Error(data.name + " makes batches of " +
                 std::to_string(data.batchRows) + ", and a step takes " +
                 std::to_string(batch) +
@@ -51,7 +57,8 @@ StepPlan::StepPlan(const Options &options, const DataSet &data,
   if (last == first)
     return;
   if (perEpoch == 0)
-    throw Error(data.name + " has " + std::to_string(samples) +
+    throw Error(data.name + " has " +
+                std::to_string(own ? samples : data.allSamples()) +
                 " samples, expected at least one batch of " +
                 std::to_string(batch) +
                 "; add samples or compile with a smaller --batch");
@@ -94,6 +101,15 @@ std::int64_t StepPlan::sampleAfter(std::int64_t done,
            SampleOrder(options.seed, pass, owner.samples, shuffles).at(at);
   }
   DataPosition position = positionAfter(done);
+  if (data.order)
+    return data.order->sampleAt(position.epoch, position.sample, place);
   SampleOrder order(options.seed, position.epoch, samples, shuffles);
   return position.epoch * samples + order.at(position.sample + place);
+}
+
+BatchShape StepPlan::shapeAfter(std::int64_t done) const {
+  if (!data.order)
+    return {data.entry, batch};
+  const DataPosition position = positionAfter(done);
+  return data.order->shapeAt(position.epoch, position.sample);
 }

@@ -42,7 +42,13 @@ public:
   /// earlier epoch: the number by which augmentation is drawn.
   std::int64_t sampleAfter(std::int64_t done, std::int64_t place) const;
 
-  /// Under --own-data, `samples` are those that all sites read in an epoch.
+  /// Returns the entry of that step, or why its batch cannot be made. This may
+  /// wait for the workers of a DataLoader.
+  BatchShape shapeAfter(std::int64_t done) const;
+
+  /// With several entries, `samples` and `batch` count the places of
+  /// BatchOrder. Under --own-data, `samples` are those that all sites read in
+  /// an epoch.
   const std::int64_t samples, batch, perEpoch;
   /// Steps of the whole run that are done at the start and at the end.
   const std::int64_t first;
@@ -52,6 +58,7 @@ public:
 
 private:
   const Options &options;
+  const DataSet &data;
   /// A DataLoader has an order of its own.
   const bool shuffles;
   const DataPosition origin;

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "train/StepRunner.h"
+#include "train/Variables.h"
 
 #include "base/Clock.h"
 #include "base/Notes.h"
@@ -59,49 +60,107 @@ static std::int64_t countGraphs(const Program &program) {
   return graphs > kMostGraphs ? 0 : graphs;
 }
 
-StepRunner::StepRunner(const Program &program, Rank &rank, RankLog &log,
-                       CallCheck *checks, bool hasSpareCore)
-    : program(program), rank(rank), log(log), checks(checks),
-      hasSpareCore(hasSpareCore), batches(program, rank.index),
-      isDivided(program.accumulation),
+StepRunner::Runner::Runner(const Program &program, Rank &rank)
+    : program(program), batches(program, rank.index),
       hasInputs(std::any_of(program.inputs.begin(), program.inputs.end(),
                             [&](const Input &input) {
                               return hasTile(program, input.tensor, rank.index);
                             })),
-      rankProgram(makeRankProgram(program, rank)) {
+      rankProgram(makeRankProgram(program, rank)) {}
+
+StepRunner::StepRunner(const Job &job, Rank &rank, RankLog &log,
+                       CallCheck *checks,
+                       const std::function<void()> &beginEntry)
+    : job(job), rank(rank), log(log), checks(checks) {
+  runners.reserve(job.entries.size());
+  for (std::size_t entry = 0; entry < job.entries.size(); ++entry) {
+    beginEntry();
+    runners.emplace_back(job.entries[entry], rank);
+    if (entry > 0)
+      readConstants(entry);
+  }
+  current = &runners.front();
   rank.runner = this;
 }
 
 StepRunner::~StepRunner() { rank.runner = nullptr; }
 
+void StepRunner::readConstants(std::size_t entry) {
+  Program own = job.entries[entry];
+  own.variables = job.entries.ownVariables(entry);
+  own.hostVariables.clear();
+  const StartValues values(own, /*weights=*/"", /*needs=*/{}, entry);
+  loadVariables(own, values, rank, job.threads, /*showsProgress=*/false);
+  // They lie side by side, so that one copy brings them back.
+  Range all{INT64_MAX, 0};
+  for (const Variable &variable : own.variables)
+    for (const LocalShard shard : shardsOf(own, variable.tensor, rank.index))
+      if (shard.range.size() > 0)
+        all = {std::min(all.begin, shard.offset),
+               std::max(all.end,
+                        shard.offset +
+                            shard.range.size() *
+                                std::int64_t(sizeOf(variable.tensor.type)))};
+  if (all.end == 0)
+    return;
+  Runner &runner = runners[entry];
+  runner.constantsBegin = all.begin;
+  runner.constants.resize(all.size());
+  rank.read(runner.constants.data(), all.begin, runner.constants.size());
+}
+
+void StepRunner::select(std::size_t entry) {
+  if (current == &runners[entry])
+    return;
+  finishStreams();
+  current = &runners[entry];
+  if (!current->constants.empty())
+    rank.write(current->constantsBegin, current->constants.data(),
+               current->constants.size());
+  if (readError)
+    zeroInputs();
+}
+
+RankProgram &StepRunner::emitted() {
+  select(0);
+  return *current->rankProgram;
+}
+
 void StepRunner::prepare(World &world, bool allowsGraphs) {
+  std::int64_t lacksGraphs = 1;
   if (rank.device.kind() == Device::Kind::cuda) {
     // NCCL wants a collective captured on all its ranks or on none.
-    std::int64_t lacksGraphs = !allowsGraphs || isAvoided(Route::graphs);
+    lacksGraphs = !allowsGraphs || isAvoided(Route::graphs);
     world.maximum(&lacksGraphs, 1);
-    graphs = lacksGraphs ? 0 : countGraphs(program);
   }
-  if (usesGraphs())
+  if (!lacksGraphs)
     dynamic_cast<GraphDevice &>(rank.device)
-        .setGraphRules(
-            {mostLaunches(program), [this, &world](const std::string &reason) {
-               return isRefusedByAny(world, reason);
-             }});
-  if (!hasInputs)
-    return;
-  for (const Input &input : program.inputs)
-    inputs.push_back(
-        {rank.arena + shardOf(program, input.tensor, rank.index).offset,
-         bytesOf(program, input, rank.index)});
-  prefetch = rank.device.makePrefetch(inputs);
-  if (loadsWholeSteps())
-    stepPrefetch().reserve(batches.count());
+        .setGraphRules({mostLaunches(job.program),
+                        [this, &world](const std::string &reason) {
+                          return isRefusedByAny(world, reason);
+                        }});
+  for (std::size_t entry = 0; entry < runners.size(); ++entry) {
+    Runner &runner = runners[entry];
+    const Program &program = runner.program;
+    if (!lacksGraphs && job.entries.trains(entry))
+      runner.graphs = countGraphs(program);
+    if (!runner.hasInputs)
+      continue;
+    for (const Input &input : program.inputs)
+      runner.inputs.push_back(
+          {rank.arena + shardOf(program, input.tensor, rank.index).offset,
+           bytesOf(program, input, rank.index)});
+    runner.prefetch = rank.device.makePrefetch(runner.inputs);
+    if (runner.loadsWholeSteps())
+      runner.stepPrefetch().reserve(runner.batches.count());
+  }
 }
 
 bool StepRunner::isRefusedByAny(World &world, const std::string &reason) {
   RankLog::Doing doing(log, Activity::ranks);
   const std::string why = agreeOnText(
-      world, reason.empty() ? "" : program.nameOf(rank.index) + ": " + reason);
+      world,
+      reason.empty() ? "" : job.program.nameOf(rank.index) + ": " + reason);
   if (!why.empty() && world.rank == 0)
     noteFallback(Route::graphs, why + ". Steps are launched kernel by kernel");
   return !why.empty();
@@ -113,7 +172,7 @@ bool StepRunner::isRefusedByAny(World &world, const std::string &reason) {
 
 void Rank::selectBatch(std::int64_t batch) {
   microStep = batch;
-  firstSample = runner->batches.firstSample(batch);
+  firstSample = runner->current->batches.firstSample(batch);
 }
 
 void Rank::loadBatch(std::int64_t batch) {
@@ -121,35 +180,36 @@ void Rank::loadBatch(std::int64_t batch) {
   runner->load(batch);
 }
 
-std::unique_ptr<Loader> StepRunner::makeLoader(
-    const DataSet &data, std::int64_t count,
-    std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
-    BatchGrouping grouping) {
-  if (!hasInputs)
-    return nullptr;
+std::unique_ptr<Loader> StepRunner::makeLoader(const DataSet &data,
+                                               BatchSequence sequence) {
+  std::vector<Feed> feeds;
+  bool readsAny = false;
+  for (const Runner &runner : runners) {
+    const DataSet *part =
+        runner.hasInputs ? data.partFor(feeds.size()) : nullptr;
+    feeds.push_back({runner.program, part, runner.prefetch.get(),
+                     sequence.areSteps && runner.loadsWholeSteps()});
+    readsAny |= part != nullptr;
+  }
   // A thread beside those that fill all cores gains only what a disk takes.
-  Reading reading =
-      hasSpareCore || data.isOnDisk ? Reading::ahead : Reading::whenTaken;
-  return std::make_unique<Loader>(program, data, rank.index, count,
-                                  std::move(idOf), prefetch.get(), reading,
-                                  grouping);
+  // Where labels are counted, that thread does it.
+  const bool readsAhead = job.overlaps || data.isOnDisk || data.order;
+  return readsAny ? std::make_unique<Loader>(
+                        feeds, rank.index, std::move(sequence),
+                        readsAhead ? Reading::ahead : Reading::whenTaken)
+                  : nullptr;
 }
 
 void StepRunner::takeInputs(Loader &from) {
+  if (!current->hasInputs)
+    return;
   RankLog::Doing doing(log, Activity::data);
-  if (prefetch)
+  if (current->prefetch)
     return from.deliver(rank.compute);
   std::vector<std::byte *> places;
-  for (const DeviceRange &input : inputs)
+  for (const DeviceRange &input : current->inputs)
     places.push_back(static_cast<std::byte *>(input.data));
   from.takeTo(places);
-}
-
-void StepRunner::trainOn(const DataSet &data, SampleLookup order,
-                         std::int64_t last) {
-  training = &data;
-  sampleAfter = std::move(order);
-  lastStep = last;
 }
 
 void StepRunner::dropLoader() {
@@ -158,85 +218,108 @@ void StepRunner::dropLoader() {
   readError.reset();
 }
 
-Loader &StepRunner::trainingLoader() {
-  std::int64_t perStep = batches.count();
-  if (!loader) {
-    firstLoadedStep = rank.stepIndex;
-    std::int64_t done = rank.stepIndex - 1;
-    auto idOf = [this, perStep, done](std::int64_t index, std::int64_t place) {
-      // Inputs that only predictions read may have rows outside the batch.
-      place =
-          std::clamp<std::int64_t>(place + batches.firstSample(index % perStep),
-                                   0, program.globalBatch - 1);
-      return sampleAfter(done + index / perStep, place);
-    };
-    loader = makeLoader(
-        *training, std::min(lastStep - done, INT64_MAX / perStep) * perStep,
-        idOf, {perStep, loadsWholeSteps(), slot()});
-  }
-  return *loader;
+std::size_t StepRunner::entryOf(std::int64_t step) {
+  if (!job.training.order)
+    return job.training.entry;
+  RankLog::Doing doing(log, Activity::data);
+  auto start = std::chrono::steady_clock::now();
+  const std::size_t entry = job.plan->shapeAfter(step - 1).entry;
+  waitedForData += secondsSince(start);
+  return entry;
+}
+
+void StepRunner::selectForStep() { select(entryOf(rank.stepIndex)); }
+
+Loader *StepRunner::trainingLoader() {
+  if (loader)
+    return loader.get();
+  firstLoadedStep = rank.stepIndex;
+  const StepPlan &plan = *job.plan;
+  const std::int64_t done = rank.stepIndex - 1;
+  auto groupAt = [this, &plan, done](std::int64_t step) {
+    BatchShape shape = plan.shapeAfter(done + step);
+    return BatchGroup{shape.entry, runners[shape.entry].batches.count(),
+                      std::move(shape.error)};
+  };
+  auto idOf = [this, &plan, done](std::int64_t step, const BatchGroup &group,
+                                  std::int64_t batch, std::int64_t place) {
+    // Inputs that only predictions read may have rows outside the batch.
+    const Runner &runner = runners[group.entry];
+    place = std::clamp<std::int64_t>(place + runner.batches.firstSample(batch),
+                                     0, runner.program.globalBatch - 1);
+    return plan.sampleAfter(done + step, place);
+  };
+  loader = makeLoader(job.training, {plan.last - done, groupAt, idOf,
+                                     /*areSteps=*/true, slot()});
+  return loader.get();
 }
 
 LabelTally StepRunner::tallyLabels(std::int64_t step) {
   RankLog::Doing doing(log, Activity::data);
-  if (!hasInputs || readError)
-    return {};
-  Loader &from = trainingLoader();
-  return from.tallyOfStep(step - firstLoadedStep);
+  Loader *from = current->hasInputs && !readError ? trainingLoader() : nullptr;
+  return from ? from->tallyOfStep(step - firstLoadedStep) : LabelTally();
+}
+
+void StepRunner::zeroInputs() {
+  finishCompute();
+  const std::vector<DeviceRange> &inputs = current->inputs;
+  const std::int64_t kept =
+      current->loadsWholeSteps() ? 2 * current->batches.count() : 0;
+  for (std::size_t i = 0; i < inputs.size(); ++i) {
+    std::vector<std::byte> zeros(inputs[i].bytes);
+    rank.device.copyIn(inputs[i].data, zeros.data(), zeros.size());
+    for (std::int64_t k = 0; k < kept; ++k)
+      std::copy(zeros.begin(), zeros.end(),
+                current->prefetch->host(static_cast<int>(k % 2),
+                                        k / 2 * inputs.size() + i));
+  }
 }
 
 void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
-  if (!hasInputs || readError)
+  if (!current->hasInputs || readError)
     return;
-  std::int64_t perStep = batches.count();
   try {
-    take(trainingLoader());
+    take(*trainingLoader());
   } catch (const JobEnded &) {
     throw;
   } catch (const Error &error) {
     readError = error.what();
-    finishCompute();
-    for (std::size_t i = 0; i < inputs.size(); ++i) {
-      std::vector<std::byte> zeros(inputs[i].bytes);
-      rank.device.copyIn(inputs[i].data, zeros.data(), zeros.size());
-      for (std::int64_t k = 0; loadsWholeSteps() && k < 2 * perStep; ++k)
-        std::copy(
-            zeros.begin(), zeros.end(),
-            prefetch->host(static_cast<int>(k % 2), k / 2 * inputs.size() + i));
-    }
+    zeroInputs();
   }
 }
 
 void StepRunner::load(std::int64_t batch) {
-  if (!hasInputs)
+  if (!current->hasInputs)
     return;
   // The time until the next kernel belongs to no layer.
   log.layer("", "");
-  if (loadsWholeSteps())
-    return stepPrefetch().deliverInStep(slot(), batch, rank.compute);
-  if (prefetch && isDivided) {
+  if (current->loadsWholeSteps())
+    return current->stepPrefetch().deliverInStep(slot(), batch, rank.compute);
+  if (current->prefetch && current->isDivided()) {
     // The loader has room for two batches, so the host must wait somewhere.
     // Here it notices failures, while the GPU has a batch left to work on.
     RankLog::Doing doing(log, Activity::device);
-    prefetch->awaitDelivery();
+    current->prefetch->awaitDelivery();
   }
   takeOrZero([this](Loader &from) { takeInputs(from); });
 }
 
 void StepRunner::loadWholeBatch(const Variable &variable) {
+  const Program &program = current->program;
   const Tensor &tensor = variable.tensor;
   if (readError || !hasTile(program, tensor, rank.index))
     return;
   Tile tile = tileOf(program, tensor, rank.index);
   std::vector<std::int64_t> ids(tile.size[0]);
   for (std::int64_t i = 0; i < tile.size[0]; ++i)
-    ids[i] = sampleAfter(rank.stepIndex - 1, tile.start[0] + i);
+    ids[i] = job.plan->sampleAfter(rank.stepIndex - 1, tile.start[0] + i);
   std::vector<std::byte> values(tile.elements() * sizeOf(tensor.type));
   try {
     RankLog::Doing doing(log, Activity::data);
+    const DataSet &data = *job.training.partFor(entry());
     for (std::size_t i = 0; i < program.inputs.size(); ++i)
       if (program.inputs[i].tensor.name == variable.batchOf)
-        training->sources[i]->read(ids, tile, values.data());
+        data.sources[i]->read(ids, tile, values.data());
   } catch (const Error &) {
     // The loader that reads this sample for its micro-batch reports the error.
     return;
@@ -253,19 +336,20 @@ void StepRunner::loadWholeBatch(const Variable &variable) {
 
 std::optional<std::string> StepRunner::issueStep() {
   bool hadFailed = readError.has_value();
-  for (const Variable &variable : program.variables)
+  for (const Variable &variable : current->program.variables)
     if (!variable.batchOf.empty())
       loadWholeBatch(variable);
-  if (!isDivided)
+  if (!current->isDivided())
     rank.loadBatch(0);
-  if (loadsWholeSteps())
+  if (current->loadsWholeSteps())
     takeOrZero([this](Loader &from) {
       RankLog::Doing doing(log, Activity::data);
-      from.takeStep(stepPrefetch(), rank.compute);
+      from.takeStep(current->stepPrefetch(), slot(), rank.compute);
     });
   auto work = [this] { issue("step", rank.stepIndex, &RankProgram::step); };
-  if (usesGraphs()) {
-    rank.device.selectVariant((rank.stepIndex - 1) % graphs);
+  if (current->graphs > 0) {
+    rank.device.selectVariant(std::int64_t(entry()) * kMostGraphs +
+                              (rank.stepIndex - 1) % current->graphs);
     rank.device.repeat(work);
   } else {
     if (rank.device.kind() == Device::Kind::cuda)
@@ -273,22 +357,25 @@ std::optional<std::string> StepRunner::issueStep() {
     work();
   }
   rank.firstSample = 0;
-  hasIssuedStep = true;
+  current->hasIssuedStep = true;
   return hadFailed ? std::nullopt : readError;
 }
 
 void StepRunner::issue(const char *phase, std::int64_t number,
                        void (RankProgram::*work)()) {
   log.beginPhase(phase, number);
-  if (checks)
+  if (checks) {
+    checks->expect(job.expected.empty() ? nullptr
+                                        : job.expected[entry()].get());
     checks->beginPhase(phase, number);
+  }
   {
     // A launch spins while the GPU's queue is full, which is no progress. In
     // the first step it may be busy compiling instead.
     std::optional<RankLog::Doing> launching;
-    if (rank.device.kind() == Device::Kind::cuda && hasIssuedStep)
+    if (rank.device.kind() == Device::Kind::cuda && current->hasIssuedStep)
       launching.emplace(log, Activity::device);
-    (rankProgram.get()->*work)();
+    (current->rankProgram.get()->*work)();
   }
   log.endPhase();
   if (checks)
@@ -296,12 +383,13 @@ void StepRunner::issue(const char *phase, std::int64_t number,
 }
 
 void StepRunner::refresh() {
+  select(0);
   issue("refresh", /*number=*/0, &RankProgram::refresh);
   finishStreams();
 }
 
 void StepRunner::awaitStep() {
-  if (program.overlapsSteps)
+  if (current->program.overlapsSteps)
     finishCompute();
   else
     finishStreams();

@@ -17,6 +17,7 @@
 #include "base/StepBatches.h"
 #include "data/Loader.h"
 #include "trace/RankLog.h"
+#include "train/Job.h"
 
 namespace partita {
 
@@ -24,33 +25,37 @@ namespace partita {
 /// destroyed only when the streams are idle.
 class StepRunner {
 public:
-  /// Returns the sample at `place` in the batch of the step that follows `done`
-  /// steps. The loader's thread calls it.
-  using SampleLookup =
-      std::function<std::int64_t(std::int64_t done, std::int64_t place)>;
-
-  /// Makes the emitted program, together with all other ranks. `checks` may be
-  /// null. `hasSpareCore` is MachineShare::overlaps.
-  StepRunner(const Program &program, Rank &rank, RankLog &log,
-             CallCheck *checks, bool hasSpareCore);
+  /// Makes the emitted program of each entry, together with all other ranks,
+  /// and calls `beginEntry` before each. `checks` may be null.
+  StepRunner(const Job &job, Rank &rank, RankLog &log, CallCheck *checks,
+             const std::function<void()> &beginEntry);
   StepRunner(const StepRunner &) = delete;
   StepRunner &operator=(const StepRunner &) = delete;
   ~StepRunner();
 
-  RankProgram &emitted() { return *rankProgram; }
+  /// Returns the entry whose work is issued from now on.
+  std::size_t entry() const { return std::size_t(current - runners.data()); }
+  /// Changes that entry, for which the streams must first become idle. All
+  /// ranks do this at the same point.
+  void select(std::size_t entry);
+  /// Selects the first entry, and returns its program. That one looks after the
+  /// state between steps.
+  RankProgram &emitted();
 
   /// All ranks call this once before they issue anything. Steps become CUDA
   /// graphs if all ranks allow it and the program is not too large for that.
   /// The device may still give graphs up when it has seen a step.
   void prepare(World &world, bool allowsGraphs);
-  bool usesGraphs() const { return graphs > 0; }
+  bool usesGraphs() const { return runners.front().graphs > 0; }
 
   /// Makes the 16-bit copies of the parameters, and waits for them. All ranks
   /// call this when the host has written parameters.
   void refresh();
 
-  /// Names the samples of the steps up to `lastStep`.
-  void trainOn(const DataSet &data, SampleLookup order, std::int64_t lastStep);
+  /// Selects the entry of step Rank::stepIndex, before that is issued.
+  void selectForStep();
+  /// Returns the entry of a step, which workers may have to find first.
+  std::size_t entryOf(std::int64_t step);
   /// Returns Loader::tallyOfStep for a step of the run, before Rank::stepIndex
   /// is issued.
   LabelTally tallyLabels(std::int64_t step);
@@ -65,11 +70,9 @@ public:
   /// buffers, and a rollback because it changes the position in the data.
   void dropLoader();
 
-  /// Returns a loader for evaluation or prediction, or null without inputs.
-  std::unique_ptr<Loader>
-  makeLoader(const DataSet &data, std::int64_t count,
-             std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
-             BatchGrouping grouping = {});
+  /// Returns a loader of these batches, or null if the rank has no inputs.
+  std::unique_ptr<Loader> makeLoader(const DataSet &data,
+                                     BatchSequence sequence);
   /// Makes the loader's next batch the inputs of the work issued from now on.
   void takeInputs(Loader &from);
   /// Issues a function of the program. `phase` is a string literal.
@@ -87,45 +90,57 @@ public:
 private:
   friend class Rank;
 
+  /// Holds what the rank has for one entry.
+  struct Runner {
+    Runner(const Program &program, Rank &rank);
+
+    /// True if `step()` loads its batches itself, which is alike on all ranks.
+    bool isDivided() const { return program.accumulation.has_value(); }
+    bool loadsWholeSteps() const { return graphs > 0 && isDivided(); }
+    /// A device that has graphs makes this kind of prefetch.
+    StepPrefetch &stepPrefetch() {
+      return dynamic_cast<StepPrefetch &>(*prefetch);
+    }
+
+    const Program &program;
+    const StepBatches batches;
+    /// False on servers, and on stages that get all they need from others.
+    const bool hasInputs;
+    std::unique_ptr<RankProgram> rankProgram;
+    std::vector<DeviceRange> inputs;
+    /// Null where inputs are copied when they are needed, or there are none.
+    std::unique_ptr<Prefetch> prefetch;
+    /// The number of graphs that steps take in turn, or 0.
+    std::int64_t graphs = 0;
+    bool hasIssuedStep = false;
+    /// Other entries overwrite its constants, which lie from this offset on.
+    std::int64_t constantsBegin = 0;
+    std::vector<std::byte> constants;
+  };
+
   /// This is GraphRules::isRefused, with a note.
   bool isRefusedByAny(World &world, const std::string &reason);
+  void readConstants(std::size_t entry);
   void load(std::int64_t batch);
   /// Fills a variable that holds an input's samples of the whole step.
   void loadWholeBatch(const Variable &variable);
-  Loader &trainingLoader();
+  Loader *trainingLoader();
   /// Calls `take` with the training loader, and falls back to zeros.
   void takeOrZero(const std::function<void(Loader &)> &take);
+  void zeroInputs();
   void finishCompute();
   /// The slot of the prefetch that holds the whole current step.
   int slot() const { return static_cast<int>(rank.stepIndex % 2); }
-  bool loadsWholeSteps() const { return usesGraphs() && isDivided; }
-  /// A device that has graphs makes this kind of prefetch.
-  StepPrefetch &stepPrefetch() {
-    return dynamic_cast<StepPrefetch &>(*prefetch);
-  }
 
-  const Program &program;
+  const Job &job;
   Rank &rank;
   RankLog &log;
   CallCheck *const checks;
-  const bool hasSpareCore;
-  const StepBatches batches;
-  /// True if `step()` loads its batches itself, which is alike on all ranks.
-  const bool isDivided;
-  /// False on servers, and on stages that get all they need from others.
-  const bool hasInputs;
-  std::unique_ptr<RankProgram> rankProgram;
-  std::vector<DeviceRange> inputs;
-  /// Null where inputs are copied when they are needed, or there are none.
-  std::unique_ptr<Prefetch> prefetch;
-  /// The number of graphs that steps take in turn, or 0.
-  std::int64_t graphs = 0;
-  bool hasIssuedStep = false;
+  std::vector<Runner> runners;
+  Runner *current = nullptr;
   double waited = 0, waitedForData = 0;
 
-  const DataSet *training = nullptr;
-  SampleLookup sampleAfter;
-  std::int64_t firstLoadedStep = 0, lastStep = 0;
+  std::int64_t firstLoadedStep = 0;
   std::unique_ptr<Loader> loader;
   /// Why the loader has failed, if it has.
   std::optional<std::string> readError;

@@ -78,7 +78,8 @@ void TraceFile::onRunEnd() {
   }
   auto cards = run.world.gather(&card, sizeof(card));
   Timeline mine = run.log.timeline();
-  mine.plannedBytes = program.arenaBytes[run.rank.rankClass];
+  mine.plannedBytes =
+      run.job.entries.bytesOf(&Program::arenaBytes, run.rank.index);
   mine.arenaBytes = static_cast<std::int64_t>(run.arena.size());
   mine.clockError = run.device->clockError().count();
   std::vector<std::byte> packed = mine.pack();

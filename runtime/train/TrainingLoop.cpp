@@ -62,8 +62,15 @@ private:
     const Tensor &tensor;
     float StepResult::*member;
   };
-  /// These are the figures that this rank has. Program::unscale is the last.
-  std::vector<Number> numbers;
+  /// Returns the figures that this rank has. Program::unscale is the last.
+  std::vector<Number> numbersOf(const Program &entry) const;
+  /// The steps that are open belong to one entry. This is null unless steps are
+  /// issued ahead.
+  Readback *readback() const {
+    return run.readbacks.empty() ? nullptr
+                                 : run.readbacks[run.steps->entry()].get();
+  }
+
   int &openSteps = run.openSteps;
   bool warnedOfIgnoredBatch = false;
   Clock::time_point start;
@@ -158,23 +165,8 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
     : run(run), callbacks(callbacks), program(run.program),
       options(run.job.options), plan(*run.job.plan), vote(*run.sync->vote),
       rank(run.rank), state(run.state) {
-  run.steps->trainOn(
-      run.job.training,
-      [order = &plan](std::int64_t done, std::int64_t place) {
-        return order->sampleAfter(done, place);
-      },
-      plan.last);
   if (countsLabelsPerStep(program, run.job.training))
     run.labelSums.emplace(program, run.world, rank.device, plan.last);
-  if (hasTile(program, program.loss, rank.index)) {
-    numbers.push_back({program.loss, &StepResult::loss});
-    if (program.gradientNorm)
-      numbers.push_back({*program.gradientNorm, &StepResult::gradientNorm});
-    if (program.lossScale)
-      numbers.push_back({*program.lossScale, &StepResult::nextLossScale});
-  }
-  if (program.unscale)
-    numbers.push_back({*program.unscale, &StepResult::unscale});
   // Programs of earlier releases must be told whether loss scaling has skipped
   // the last step, and compared collectives wait for the streams.
   bool mustWait =
@@ -183,21 +175,43 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
     mustWait |= callback->needsIdleStreams();
   if (mustWait || !run.job.backend.makeReadback)
     return;
-  std::vector<DeviceRange> ranges = {
-      {rank.badGradientNote, sizeof(*rank.badGradientNote)}};
-  if (rank.violationNote)
-    ranges.push_back({rank.violationNote, sizeof(*rank.violationNote)});
-  for (const Number &number : numbers)
-    ranges.push_back(
-        {rank.arena + number.tensor.offsets[rank.rankClass], sizeof(float)});
-  run.readback = run.job.backend.makeReadback(rank.compute, ranges);
+  const Entries &entries = run.job.entries;
+  run.readbacks.resize(entries.size());
+  for (const std::size_t entry : entries.select(/*forTraining=*/true)) {
+    std::vector<DeviceRange> ranges = {
+        {rank.badGradientNote, sizeof(*rank.badGradientNote)}};
+    if (rank.violationNote)
+      ranges.push_back({rank.violationNote, sizeof(*rank.violationNote)});
+    const int rankClass = entries[entry].classOfRank[rank.index];
+    for (const Number &number : numbersOf(entries[entry]))
+      ranges.push_back(
+          {rank.arena + number.tensor.offsets[rankClass], sizeof(float)});
+    run.readbacks[entry] = run.job.backend.makeReadback(rank.compute, ranges);
+  }
+}
+
+std::vector<TrainingLoop::Number>
+TrainingLoop::numbersOf(const Program &entry) const {
+  std::vector<Number> numbers;
+  if (hasTile(entry, entry.loss, rank.index)) {
+    numbers.push_back({entry.loss, &StepResult::loss});
+    if (entry.gradientNorm)
+      numbers.push_back({*entry.gradientNorm, &StepResult::gradientNorm});
+    if (entry.lossScale)
+      numbers.push_back({*entry.lossScale, &StepResult::nextLossScale});
+  }
+  if (entry.unscale)
+    numbers.push_back({*entry.unscale, &StepResult::unscale});
+  return numbers;
 }
 
 bool TrainingLoop::mayIssueAhead() const {
-  if (!run.readback || state.step + 1 == plan.last)
+  if (run.readbacks.empty() || state.step + 1 == plan.last)
     return false;
   StepControl due = controlAfter(state.step + 1, vote.peek(state.step + 1));
-  return !due.pauses && !due.inspects;
+  return !due.pauses && !due.inspects &&
+         run.steps->entryOf(state.step + 1) ==
+             run.steps->entryOf(state.step + 2);
 }
 
 StepResult TrainingLoop::step(bool issuesAhead) {
@@ -206,6 +220,7 @@ StepResult TrainingLoop::step(bool issuesAhead) {
   double waited = run.waitedSeconds();
   while (openSteps < 1 + issuesAhead)
     issueStep();
+  result.entry = run.steps->entry();
   awaitStep(result);
   --openSteps;
   run.log.stepDone(++state.step);
@@ -225,21 +240,23 @@ void TrainingLoop::issueStep() {
   rank.scheduleRow = run.scheduleAfter(before);
   rank.lr = static_cast<float>(rank.scheduleRow["lr"]);
   rank.stepIndex = before + 1;
+  run.steps->selectForStep();
   rank.updateIndex = state.updates + openSteps + 1;
   rank.openUnscale =
       program.unscale && openSteps > 0
-          ? static_cast<const float *>(run.readback->latestOnDevice())
+          ? static_cast<const float *>(readback()->latestOnDevice())
           : nullptr;
   ++openSteps;
   weighLabels();
   if (std::optional<std::string> error = run.steps->issueStep())
     run.fault.note(rank.stepIndex, Fault::file, *error);
-  if (run.readback)
-    run.readback->request(/*awaitsComm=*/!program.overlapsSteps);
+  if (readback())
+    readback()->request(/*awaitsComm=*/!run.current().overlapsSteps);
 }
 
 void TrainingLoop::awaitStep(StepResult &result) {
-  if (run.readback) {
+  const std::vector<Number> numbers = numbersOf(run.current());
+  if (readback()) {
     RankLog::Doing doing(run.log, Activity::device);
     unsigned long long note = 0, violation = Violation::kNoNote;
     std::vector<void *> places = {&note};
@@ -247,7 +264,7 @@ void TrainingLoop::awaitStep(StepResult &result) {
       places.push_back(&violation);
     for (const Number &number : numbers)
       places.push_back(&(result.*number.member));
-    run.readback->collect(places);
+    readback()->collect(places);
     noteViolation(violation);
     return noteGradient(run.guard.decode(note));
   }
@@ -296,12 +313,14 @@ void TrainingLoop::noteViolation(unsigned long long note) {
   if (note == Violation::kNoNote)
     return;
   Violation violation = Violation::decode(note);
+  const std::size_t entry = run.steps->entryOf(violation.step);
   auto idAt = [&](std::int64_t place) {
     return plan.sampleAfter(violation.step - 1, place);
   };
   run.fault.note(
       violation.step, Fault::assumption,
-      run.assumptions.describe(violation, run.job.training, idAt,
+      run.assumptions.describe(run.job.entries[entry], violation,
+                               *run.job.training.partFor(entry), idAt,
                                "at step " + std::to_string(violation.step)));
 }
 

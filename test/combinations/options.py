@@ -165,6 +165,8 @@ OPTIONS = {
         "--data own.py:loader --workers 2",
     ],
     "engines": ["", "--autotune"],
+    # Such an entry may be left out under replicas only, as test_pairs.py checks.
+    "entries": ["", "--entry batch=7,optional", "--eval-entry optional"],
 }
 
 # These groups are options of the program, which the compiler does not get.

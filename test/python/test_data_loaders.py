@@ -76,7 +76,8 @@ def test_mixup_with_a_short_last_batch_resumes_bitwise(capsys):
     assert losses_of(call(whole, loader, epochs=3, **options)) == pytest.approx(
         expected, rel=1e-4
     )
-    assert "a short batch, which is filled up" in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert "shapes    [6, 4], [3, 4]" in said and "filled up" not in said
     call(resumed, loader, steps=4, run_dir="run", **options)
     call(resumed, loader, epochs=3, run_dir="run", workers=1, **options)
     expect_state(resumed, whole, tolerance=0)
@@ -150,7 +151,7 @@ def test_a_longer_batch_ends_the_run_and_a_larger_limit_resumes_it(capsys):
     result = call(ours, loader, class_axis=-1, max_length=7, rehearse=True)
     said = capsys.readouterr().out
     assert (
-        "this is 40% of a step" in said
+        "padding is 19% of the steps" in said
         and "padding   leaves the loss as it is" in said
     )
     assert result["run_dir"] == "Layers.run"
@@ -166,9 +167,14 @@ def test_padding_is_tested_for_each_loader_without_a_rehearsal():
     module = Layers(a=nn.Embedding(10, 4))
     loader = DataLoader(texts(2, 3, 4, 2), 2, collate_fn=padding_collator())
     with pytest.raises(InputError, match="changes its loss .* in the DataLoader"):
-        call(module, loader, step=lambda m, b: m(b["x"]).square().mean())
+        call(
+            module,
+            loader,
+            step=lambda m, b: m(b["x"]).square().mean(),
+            max_shapes=1,
+        )
     with pytest.raises(InputError, match="changes its loss .* in eval_data"):
-        call(module, loader, step=step, eval_data=loader)
+        call(module, loader, step=step, eval_data=loader, max_shapes=1)
 
 
 def test_only_what_is_padded_or_named_is_padded():
@@ -183,13 +189,14 @@ def test_only_what_is_padded_or_named_is_padded():
     def opened(training, evaluation=None, **named):
         return open_data(training, evaluation, {}, Wishes(None, named or None, None))
 
-    for loaders, message in (
-        ([images(4, 6)], r"dataset has rows of \[1, 6, 6\]"),
-        ([images(4, 6, collate=resize)], "does not pad them"),
-        ([images(6), images(4)], r"eval_data has rows of \[1, 4, 4\]"),
+    for loaders, is_irregular in (
+        ([images(4, 6)], True),
+        ([images(4, 6, collate=resize)], True),
+        ([images(6), images(4)], False),
     ):
-        with pytest.raises(InputError, match=message):
-            opened(*loaders)
+        data = opened(*loaders)
+        assert data.lengths.paddings == [{}] * len(loaders)
+        assert data.is_irregular == is_irregular
     single = DataLoader([{"x": x} for x in texts(2, 5)])
     assert opened(single, x=7).padding == {("x",): ((5,), 7, False)}
 

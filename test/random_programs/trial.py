@@ -95,6 +95,9 @@ class Trial:
         output = ["--emit", "source", "-o", source.name]
         if self.arguments.mode == "optimized":
             output = ["-o", "train"]
+        # Evaluations and predictions then run in an entry of their own.
+        if self.case.seed % 6 == 0:
+            output += ["--eval-entry", "optional"]
         text = self.call(
             "partita", "compile", "model.onnx", *flags, *output, may_refuse=True
         )

@@ -26,12 +26,16 @@ def loop(script):
                 part.set_epoch(epoch)
         if f.by_epoch:
             _set_rates(script, epoch)
-        losses = []
+        losses, left = [], f.steps_per_epoch * f.accumulation
+        left -= f.missing_rows // f.batch
         for batch in data() if callable(data) else data:
             if not f.by_epoch:
                 _set_rates(script, done)
-            losses.append(_learn(script, batch, len(losses) + 1, done, epoch))
-            if len(losses) < f.accumulation:
+            # The batches that are left at an epoch's end make a smaller step.
+            count = min(f.accumulation, len(losses) + left)
+            losses.append(_learn(script, batch, len(losses) + 1, count, done, epoch))
+            left -= 1
+            if len(losses) < count:
                 continue
             done += 1
             metrics = dict(
@@ -67,8 +71,8 @@ def _loss_of(script, batch, step=0, epoch=0):
     return loss(script.model(x), y)
 
 
-def _learn(script, batch, number, step, epoch):
-    """Takes the batch with this number, from 1, of those that make a step."""
+def _learn(script, batch, number, count, step, epoch):
+    """Takes the batch with this number, from 1, of the `count` of a step."""
     f, accelerator = script.features, script.accelerator
     with (
         accelerator.accumulate(script.model)
@@ -79,8 +83,8 @@ def _learn(script, batch, number, step, epoch):
         if accelerator:
             accelerator.backward(loss)
         else:
-            (loss / f.accumulation).backward()
-        if number == f.accumulation:
+            (loss / count).backward()
+        if number == count:
             if f.clip_norm:
                 trained = [
                     x for each in _groups(script) for x in each["params"]

@@ -25,6 +25,8 @@ class Features:
     data: str = ""
     sampler: str = ""
     collate: str = ""
+    # An epoch lacks so many rows. The sampler "sizes" also varies the others.
+    missing_rows: int = 0
     tokens: bool = False
     classifies: bool = False
     dicts: bool = False
@@ -107,7 +109,7 @@ class Features:
 
 def draw(seed):
     features = Features(seed)
-    for part in _data, _wrapper, _network, _updates, _plan, _callbacks:
+    for part in _data, _wrapper, _network, _updates, _plan, _callbacks, _shapes:
         part(features, features.dice(part.__name__))
     return features
 
@@ -140,6 +142,21 @@ def _data(f, dice):
             f.collate = "pad"
         elif not f.classifies:
             f.collate = dice.pick("mix", "mixup") if f.sampler else "mix"
+
+
+def _shapes(f, dice):
+    if f.data == "dataset" or f.sampler == "drop_last":
+        return
+    # A step weighs all its samples alike, and a loop that accumulates does not.
+    if f.accumulation > 1:
+        f.missing_rows = f.batch * dice.chance(0.5) * (f.wrapper != "accelerate")
+        return
+    # Batch norm is ill-conditioned for fewer than three rows.
+    spare = f.batch - (3 if f.norm == "batch" or "aside" in f.weights else 1)
+    if spare > 0 and dice.chance(0.5):
+        f.missing_rows = dice.pick(*range(1, spare + 1))
+    if f.sampler == "batches" and f.missing_rows:
+        f.sampler = "sizes"
 
 
 def _wrapper(f, dice):

@@ -49,7 +49,7 @@ class Stream(IterableDataset):
 
 def batches_of(rows, size):
     for start in range(0, len(rows), size):
-        yield default_collate([rows[start + i] for i in range(size)])
+        yield default_collate([rows[i] for i in range(start, min(start + size, len(rows)))])
 
 
 class Batches:
@@ -62,7 +62,7 @@ class Batches:
 
 class SizedBatches(Batches):
     def __len__(self):
-        return len(self.rows) // self.size
+        return -(-len(self.rows) // self.size)
 
 
 class Rolling(DataLoader):
@@ -76,7 +76,7 @@ class Rolling(DataLoader):
 
 def count_rows(f):
     rest = 3 * (f.sampler == "drop_last")
-    return f.steps_per_epoch * f.accumulation * f.batch + rest
+    return f.steps_per_epoch * f.accumulation * f.batch + rest - f.missing_rows
 
 
 def training_data(f, rows):
@@ -113,10 +113,11 @@ def _generator_function(rows, size):
 
 def _order(f, rows):
     dice, count = f.dice("order"), len(rows)
-    if f.sampler == "batches":
+    if f.sampler in ("batches", "sizes"):
         order = dice.sample(range(count), count)
         starts = range(0, count, f.batch)
-        return dict(batch_sampler=[order[i : i + f.batch] for i in starts])
+        batches = [order[i : i + f.batch] for i in starts]
+        return dict(batch_sampler=batches[:: -1 if f.sampler == "sizes" else 1])
     sampler = None
     if f.sampler == "weighted":
         weights = [dice.uniform(0.2, 1) for _ in range(count)]

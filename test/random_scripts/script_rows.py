@@ -17,6 +17,9 @@ class Rows:
         self.dicts, self.mirrors = features.dicts, False
         if features.tokens:
             lengths = numbers.integers(2, LONGEST + 1, count)
+            # Grouped by length, the batches of a loader fall into buckets.
+            if features.collate == "pad":
+                lengths.sort()
             self.inputs = [numbers.integers(1, SIZE, n) for n in lengths]
             if features.collate != "pad":
                 self.inputs = [padded(x, LONGEST) for x in self.inputs]

@@ -118,11 +118,14 @@ class Toolchain:
         self.compiler = launcher + compiler + flags + search
 
     def build(self, folder, program):
-        object_file = os.path.abspath(program + ".o")
-        # Inside the folder, the command is the same wherever the source lies.
-        words = ["-x", "c++", "-c", self.source, "-o", object_file]
-        run(self.compiler + self.include + words, cwd=folder)
-        run([self.linker, object_file, "-o", program, *self.link])
+        entries = Path(folder).glob(f"entry-*{Path(self.source).suffix}")
+        objects = []
+        for source in (self.source, *sorted(each.name for each in entries)):
+            objects.append(os.path.abspath(f"{program}{len(objects) or ''}.o"))
+            # Inside the folder, the command is the same wherever the source lies.
+            words = ["-x", "c++", "-c", source, "-o", objects[-1]]
+            run(self.compiler + self.include + words, cwd=folder)
+        run([self.linker, *objects, "-o", program, *self.link])
 
 
 @functools.cache

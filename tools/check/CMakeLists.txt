@@ -4,6 +4,7 @@ add_library(PartitaCheck STATIC
   Check.cpp
   CallValues.cpp
   CheckCalls.cpp
+  CheckEntries.cpp
   CheckGossip.cpp
   CheckMicroBatches.cpp
   CheckNorm.cpp

@@ -34,6 +34,13 @@ struct Result {
 /// all ranks and the messages between them.
 Result check(const std::string &text, const std::string &name);
 
+/// Proves that a run may change between two entries of a program, whose own
+/// certificates are proven: on each rank the follower has the state where the
+/// leader has it, and all else behind it. `name` is that of the follower's
+/// file.
+Result checkEntries(const std::string &leader, const std::string &follower,
+                    const std::string &name);
+
 } // namespace partita::check
 
 #endif // PARTITA_TOOLS_CHECK_CHECK_H

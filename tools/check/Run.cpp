@@ -36,6 +36,9 @@ void printHelp(const std::string &program) {
       "FILE is a certificate.json, from the folder of an emitted program or\n"
       "from `partita compile --emit=certificate`; - reads standard input.\n"
       "\n"
+      "  --entries the files are those of one program for several shapes; "
+      "also\n"
+      "            prove that each shares the state of the first\n"
       "  --quiet   print errors only\n"
       "  --help    print this\n"
       "\n"
@@ -73,7 +76,7 @@ bool readFile(const std::string &program, const std::string &name,
 int runCheck(const std::string &program,
              const std::vector<std::string> &arguments) {
   std::vector<std::string> files;
-  bool quiet = false;
+  bool quiet = false, areEntries = false;
   for (const std::string &argument : arguments) {
     if (argument == "--help" || argument == "-h") {
       printHelp(program);
@@ -81,6 +84,8 @@ int runCheck(const std::string &program,
     }
     if (argument == "--quiet") {
       quiet = true;
+    } else if (argument == "--entries") {
+      areEntries = true;
     } else if (argument.size() > 1 && argument[0] == '-') {
       std::fprintf(stderr, "%s: unknown option %s; see %s --help\n",
                    program.c_str(), argument.c_str(), program.c_str());
@@ -97,6 +102,7 @@ int runCheck(const std::string &program,
     return 2;
   }
   bool isProven = true;
+  std::string leader;
   for (const std::string &name : files) {
     std::string text;
     if (!readFile(program, name, text)) {
@@ -105,6 +111,13 @@ int runCheck(const std::string &program,
     }
     auto begin = std::chrono::steady_clock::now();
     Result result = check(text, name);
+    if (areEntries && result.isProven && !leader.empty()) {
+      Result change = checkEntries(leader, text, name);
+      change.summary = result.summary + "; it shares the state of the first";
+      result = std::move(change);
+    } else if (areEntries && &name == &files.front()) {
+      leader = std::move(text);
+    }
     std::chrono::duration<double> seconds =
         std::chrono::steady_clock::now() - begin;
     isProven &= result.isProven;

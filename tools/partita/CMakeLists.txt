@@ -6,8 +6,10 @@ partita_add_tool(partita
   Config.cpp
   ConfigReader.cpp
   Doctor.cpp
+  EntryFlags.cpp
   Explain.cpp
   Export.cpp
+  Followers.cpp
   FrozenReport.cpp
   GpuTarget.cpp
   HostOptions.cpp

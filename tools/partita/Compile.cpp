@@ -17,6 +17,7 @@
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Program/EmitProgram.h"
 #include "codegen/Program/LinkedLibraries.h"
+#include "codegen/Program/SourcePrinter.h"
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -142,7 +143,15 @@ std::string Compilation::fitToGpus(bool builds) {
 }
 
 int Compilation::run(const frontend::Model &model) {
+  Followers further;
+  return further.read(entries, operands.front(), options, *model.module)
+             ? run(model, further)
+             : kFailure;
+}
+
+int Compilation::run(const frontend::Model &model, Followers &further) {
   module = *model.module;
+  followers = &further;
   if (quiet)
     planner::Progress::silence();
   const std::string &input = operands.front();
@@ -284,11 +293,17 @@ bool Compilation::advance(Phase phase) {
     for (const std::string &line : describeStages(module))
       say() << "pipeline  " << line << '\n';
   }
-  return saveTemps.empty() ||
-         (makeDirectory(saveTemps) &&
-          writeFile(formatv("{0}/{1}-{2}.mlir", saveTemps, int(phase) + 1,
-                            phaseName(phase)),
-                    [&](auto &os) { os << textOf(module); }));
+  auto save = [this](size_t entry, Phase done, ModuleOp saved) {
+    std::string folder =
+        saveTemps + (entry > 0 ? "/" + codegen::stemOfEntry(entry) : "");
+    return saveTemps.empty() ||
+           (makeDirectory(folder) &&
+            writeFile(formatv("{0}/{1}-{2}.mlir", folder, int(done) + 1,
+                              phaseName(done)),
+                      [&](auto &os) { os << textOf(saved); }));
+  };
+  return save(/*entry=*/0, phase, module) &&
+         followers->follow(phase, module, options.pipeline, save);
 }
 
 void Compilation::describeProgram() {
@@ -371,7 +386,8 @@ int Compilation::writeProgram() {
         !advice.empty())
       say() << "partita: remark: " << advice << '\n';
   FailureOr<std::string> certificate = prove();
-  if (failed(certificate))
+  if (failed(certificate) ||
+      !followers->prove(*certificate, /*isStrict=*/unproven != "warn"))
     return kFailure;
   module->setAttr(kScheduleHashAttr,
                   StringAttr::get(module.getContext(), hashOf(*certificate)));
@@ -379,6 +395,14 @@ int Compilation::writeProgram() {
   source.target = build.target;
   source.archs = build.archs;
   source.cpuArch = build.cpuArch;
+  for (const Followers::Follower &each : followers->all()) {
+    source.followers.push_back(*each.module);
+    std::string stem = codegen::stemOfEntry(source.followers.size());
+    source.extraFiles.emplace_back(stem + ".certificate.json",
+                                   each.certificate);
+    say() << formatv("{0,-9} {1} {2}, proved to share the state\n", stem,
+                     each.request.trains ? "trains" : "evaluates", each.inputs);
+  }
   if (output.empty())
     return exitCode(
         succeeded(codegen::printProgram(module, source, llvm::nulls())));

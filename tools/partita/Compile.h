@@ -8,6 +8,7 @@
 #ifndef PARTITA_TOOLS_PARTITA_COMPILE_H
 #define PARTITA_TOOLS_PARTITA_COMPILE_H
 
+#include "Followers.h"
 #include "ModelCommand.h"
 #include "SlowPaths.h"
 
@@ -23,6 +24,8 @@ public:
   std::string checkTarget() const;
   /// Without `output`, the program's source is generated and discarded.
   int run(const frontend::Model &model);
+  /// Does the same if the further shapes have been read already.
+  int run(const frontend::Model &model, Followers &further);
   llvm::raw_ostream &say() const {
     return quiet ? llvm::nulls() : llvm::errs();
   }
@@ -53,6 +56,7 @@ private:
   int writeProgram();
 
   mlir::ModuleOp module;
+  Followers *followers = nullptr;
   std::string planJson;
   SlowPaths slowPaths;
 };

@@ -94,7 +94,8 @@ std::string checkStageless(const PipelineOptions &options) {
 } // namespace
 
 void ModelCommand::addModelOptions() {
-  frontend::bindModelOptions(*this, options, machines);
+  frontend::bindModelOptions(*this, options, machines, entries.dimLists);
+  entries.bind(*this);
   addConfigOption();
 }
 
@@ -171,6 +172,13 @@ std::string ModelCommand::check() const {
   return frontend::checkPlanOptions(checked);
 }
 
+std::string ModelCommand::settleEntries() {
+  std::string error = entries.complete(operands[0], options);
+  if (error.empty())
+    entries.chooseLeader(operands[0], options);
+  return error;
+}
+
 void ModelCommand::noteAttention() const {
   if (!attentionChoice.empty())
     llvm::errs() << "partita: note: attention is " << attentionChoice << '\n';
@@ -198,6 +206,8 @@ std::optional<int> ModelCommand::parseWithModel(const Words &words) {
     return usageError("expected one model, found " +
                       std::to_string(operands.size()));
   if (std::string error = check(); !error.empty())
+    return usageError(error);
+  if (std::string error = settleEntries(); !error.empty())
     return usageError(error);
   settleAttention();
   return std::nullopt;

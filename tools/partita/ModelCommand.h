@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_PARTITA_MODELCOMMAND_H
 
 #include "Command.h"
+#include "EntryFlags.h"
 #include "codegen/Program/BuildProgram.h"
 #include "tools/lib/Frontend/Model.h"
 #include "llvm/Support/Path.h"
@@ -33,6 +34,9 @@ struct ModelCommand : Command {
   void completeMachines();
   /// What is wrong with the options taken together, or "".
   std::string check() const;
+  /// Makes `options` those of the leading shape. Call it once, when the model
+  /// is known. Returns a usage error, or "".
+  std::string settleEntries();
   /// Parses, expects one model, checks, and settles --attention auto. Returns
   /// an exit code if the command ends.
   std::optional<int> parseWithModel(const Words &words);
@@ -53,6 +57,7 @@ struct ModelCommand : Command {
   }
 
   frontend::ModelOptions options;
+  EntryFlags entries;
   codegen::BuildOptions build;
   /// Whether `build.archs` are the user's.
   bool hasArchs = false;

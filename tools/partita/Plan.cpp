@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "Followers.h"
 #include "ModelCommand.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "passes/Partition/MicroBatches.h"
@@ -57,6 +58,8 @@ int PlanCommand::resolve() {
   if (operands.size() != 1)
     return usageError("expected one model");
   if (std::string error = check(); !error.empty())
+    return usageError(error);
+  if (std::string error = settleEntries(); !error.empty())
     return usageError(error);
   settleAttention();
   noteAttention();
@@ -166,7 +169,9 @@ int runPlan(const Words &words) {
   sweep::printPlan(out, found, line.scheduled.get(),
                    line.options.pipeline.jitter, line.accumulation);
   std::string mark = line.csv ? "# " : "";
-  if (!writeOutput(mark + "plan", output,
+  if (!printEntries(llvm::outs(), mark, line.entries, line.operands[0],
+                    sweep::withPlan(line.options, found)) ||
+      !writeOutput(mark + "plan", output,
                    [&](auto &os) { os << plan::planAsJson(line.written); }))
     return kFailure;
 

@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "Followers.h"
 #include "ModelCommand.h"
 #include "tools/lib/Sweep/KernelPrices.h"
 #include "tools/lib/Sweep/StepReport.h"
@@ -97,6 +98,8 @@ std::string SimulateCommand::enumerate() {
   if (isSweep() && compares)
     return "--compare compares plans on one machine; a sweep does so with "
            "--sweep grid=...";
+  if (isSweep() && !entries.requests.empty())
+    return "a sweep compares steps of one shape; leave out the others";
   if (!isSweep() && queries.eachAlone)
     return "--sweep-each needs --sweep";
   for (const sweep::SweepDimension &dimension : queries.dimensions)
@@ -120,7 +123,8 @@ int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
   llvm::errs() << step.warnings;
   point.result = step;
   printStep(out, step, queries.samples);
-  if (!writeOutput("kernels", kernels, [&](auto &os) {
+  if (!printEntries(llvm::outs(), "", entries, operands[0], point.options) ||
+      !writeOutput("kernels", kernels, [&](auto &os) {
         sweep::printKernelPrices(os, simulator.schedule(point.options),
                                  step.machine);
       }))

@@ -56,7 +56,7 @@ public:
     compiler.output = program;
     compiler.namesOutput = false;
     compiler.predictionFile = launch::kPredictionFile;
-    bool isCompiled = compiler.run(*model) == kSuccess;
+    bool isCompiled = compiler.run(*model, *followers) == kSuccess;
     // This runs in a child process, which ends without destructors.
     options.inspection->report();
     return isCompiled;
@@ -103,6 +103,7 @@ public:
   void error(const std::string &text) const override { fail(text); }
 
   const frontend::Model *model = nullptr;
+  Followers *followers = nullptr;
   bool wantsOnnx = false, isLarge = false;
 
 private:
@@ -205,6 +206,8 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
   if (std::string conflict = completeOptions(line, compiler, training);
       !conflict.empty())
     return line.usageError(conflict);
+  if (std::string error = compiler.settleEntries(); !error.empty())
+    return line.usageError(error);
 
   training.speeds = std::exchange(compiler.options.speeds, {});
 
@@ -222,6 +225,13 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
   if (std::string absent = nn::describeAbsentValues(*model.module);
       !absent.empty() && !training.programFlags.find("--weights"))
     return fail(line.operands[0] + ": " + absent);
+  Followers followers;
+  if (!followers.read(compiler.entries, line.operands[0], compiler.options,
+                      *model.module))
+    return kFailure;
+  for (const Followers::Follower &each : followers.all())
+    training.furtherShapes.push_back(*each.module);
+  training.followers = &followers;
   training.model = &model;
   compiler.sampleLength = launch::meanSampleLength(training.programFlags);
   constexpr int64_t kLargeModel = 500'000'000;

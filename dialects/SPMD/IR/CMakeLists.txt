@@ -13,6 +13,7 @@ add_public_tablegen_target(PartitaSPMDIncGen)
 
 partita_add_library(PartitaSPMD
   DirectionOps.cpp
+  Entries.cpp
   LayerNames.cpp
   Offload.cpp
   SPMDDialect.cpp

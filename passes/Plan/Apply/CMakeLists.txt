@@ -7,6 +7,7 @@ partita_add_passes(PlanApply
   Copies.cpp
   DomainLoops.cpp
   ExpandCoupled.cpp
+  FollowPlan.cpp
   MicroBatches.cpp
   NamedStages.cpp
   PreparePipeline.cpp

@@ -24,7 +24,7 @@ makeHostCommunicator(World &world, const std::vector<int> &members,
   return world.communicator(members);
 }
 
-int partita::runProgram(int argc, char **argv, const Program &program) {
+static int runEntries(int argc, char **argv, const Entries &entries) {
   limitSpinning();
   Backend backend{"cpu", makeCpuDevice, makeHostCommunicator, makeThreadWorlds,
                   nullptr};
@@ -32,6 +32,15 @@ int partita::runProgram(int argc, char **argv, const Program &program) {
 #ifdef PARTITA_HAVE_MPI
   backend.processes = &mpiLauncher();
 #endif
-  return runProgramOn(argc, argv, program, backend,
+  return runProgramOn(argc, argv, entries, backend,
                       {kernelLibraries, checkKernels});
+}
+
+int partita::runProgram(int argc, char **argv, const Program &program) {
+  return runEntries(argc, argv, Entries(program));
+}
+
+int partita::runProgram(int argc, char **argv,
+                        const std::vector<Entry> &entries) {
+  return runEntries(argc, argv, Entries(entries));
 }

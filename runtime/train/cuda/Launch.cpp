@@ -36,7 +36,7 @@ static std::string platformOf(Device &device) {
          kernelLibraries();
 }
 
-int partita::runProgram(int argc, char **argv, const Program &program) {
+static int runEntries(int argc, char **argv, const Entries &entries) {
   Backend backend{
       "cuda",  makeCudaDevice,     makeNcclCommunicator,   makeThreadWorlds,
       nullptr, makeHostCommDevice, makeStagedCommunicator, makeCudaReadback};
@@ -45,6 +45,15 @@ int partita::runProgram(int argc, char **argv, const Program &program) {
   backend.processes = &mpiLauncher();
 #endif
   return runProgramOn(
-      argc, argv, program, backend,
+      argc, argv, entries, backend,
       {cudaLibraries, checkKernels, findFaultyRoutes, tryEngines, platformOf});
+}
+
+int partita::runProgram(int argc, char **argv, const Program &program) {
+  return runEntries(argc, argv, Entries(program));
+}
+
+int partita::runProgram(int argc, char **argv,
+                        const std::vector<Entry> &entries) {
+  return runEntries(argc, argv, Entries(entries));
 }

@@ -25,7 +25,8 @@ protected:
   void SetUp() override {
     CommandLine line("", "", "");
     std::vector<cost::Machine> machines;
-    frontend::bindModelOptions(line, options, machines);
+    frontend::DimLists lists;
+    frontend::bindModelOptions(line, options, machines, lists);
     CommandLine::Words words = {"--batch=8", "--loss=mse", "--optimizer=adamw"};
     for (StringRef word : llvm::split(GetParam(), ' '))
       words.push_back(word.str());

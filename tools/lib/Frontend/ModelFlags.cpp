@@ -22,13 +22,19 @@ namespace partita::frontend {
 
 namespace {
 
-/// Parses NAME=N of --dim.
-std::string addDim(StringRef given, nn::ImportOptions &options) {
-  auto [name, size] = given.rsplit('=');
-  int64_t parsed = 0;
-  if (name.empty() || size.getAsInteger(10, parsed) || parsed < 0)
-    return "NAME=N with a size N, for example batch=64";
-  options.dims[name.str()] = parsed;
+/// Parses NAME=N,... of --dim.
+std::string addDim(StringRef given, nn::ImportOptions &options,
+                   DimLists &lists) {
+  auto [name, text] = given.rsplit('=');
+  std::vector<int64_t> sizes;
+  for (StringRef size : llvm::split(text, ','))
+    if (name.empty() || size.getAsInteger(10, sizes.emplace_back()) ||
+        sizes.back() < 0)
+      return "NAME=N with a size N, for example batch=64";
+  options.dims[name.str()] = sizes.front();
+  lists.erase(name.str());
+  if (sizes.size() > 1)
+    lists[name.str()] = sizes;
   return "";
 }
 
@@ -108,7 +114,8 @@ std::string setSpeeds(StringRef path, ModelOptions &options) {
   return error.empty() ? "" : "the --metrics file of a run; " + error;
 }
 
-void bindImportOptions(CommandLine &line, nn::ImportOptions &import) {
+void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
+                       DimLists &lists) {
   line.heading("Model");
   line.integer("--batch", "N",
                "global batch size, summed over ranks (default: that of the "
@@ -116,9 +123,9 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import) {
                import.batch, 1)
       .common("global batch size, summed over ranks");
   line.option("--dim", "NAME=N",
-              "size of a dynamic dimension, by its name or as INPUT[AXIS]; may "
-              "be repeated",
-              [&](StringRef given) { return addDim(given, import); })
+              "size of a dynamic dimension, by its name or as INPUT[AXIS]; "
+              "N,N,... compiles a shape for each; may be repeated",
+              [&](StringRef given) { return addDim(given, import, lists); })
       .repeatable();
   line.option("--shape", "INPUT=SIZES",
               "shape of an input with N for the batch, as in x=Nx3x48x192; may "
@@ -201,9 +208,9 @@ void shareWithImporter(CommandLine &line, ModelOptions &options) {
 } // namespace
 
 void bindModelOptions(CommandLine &line, ModelOptions &options,
-                      std::vector<cost::Machine> &machines) {
+                      std::vector<cost::Machine> &machines, DimLists &lists) {
   PipelineOptions &pipeline = options.pipeline;
-  bindImportOptions(line, options.import);
+  bindImportOptions(line, options.import, lists);
   bindTrainOptions(line, pipeline);
   shareWithImporter(line, options);
   plan::bindPlanOptions(line, pipeline);

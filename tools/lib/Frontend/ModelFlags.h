@@ -13,10 +13,13 @@
 
 namespace partita::frontend {
 
+/// Has the sizes of each --dim that gives several.
+using DimLists = std::map<std::string, std::vector<int64_t>>;
+
 /// Declares the options of the importer and of all phases but --target. The
 /// files of --machine are read at once, into `machines`.
 void bindModelOptions(CommandLine &line, ModelOptions &options,
-                      std::vector<cost::Machine> &machines);
+                      std::vector<cost::Machine> &machines, DimLists &lists);
 
 } // namespace partita::frontend
 

@@ -159,6 +159,8 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
                 : absolutePath(training.cacheDirectory)) {
   directory.requireFitness();
   inputs.add(model);
+  for (mlir::ModuleOp shape : training.furtherShapes)
+    inputs.add(shape);
   inputs.add(training.compileFlags);
   prepareDatasets(flags);
   prepareOutputs(flags);

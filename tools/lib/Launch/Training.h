@@ -82,6 +82,8 @@ public:
   virtual void error(const std::string &text) const = 0;
 
   Flags compileFlags, programFlags;
+  /// These are the model's further shapes, as they were imported.
+  std::vector<mlir::ModuleOp> furtherShapes;
   PipelineOptions pipeline;
   codegen::BuildOptions build;
   std::string runDirectory, cacheDirectory, trainedModel, report;

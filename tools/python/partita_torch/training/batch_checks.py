@@ -34,6 +34,12 @@ _TOLERANCE, _IN_16_BITS = 2e-5, 1e-2
 _ROWS = 2
 
 
+class PaddingError(RehearsalError):
+    """Padding would change what is trained, for this `reason`."""
+
+    reason = ""
+
+
 class _Losses:
     """Computes losses eagerly, by the script's step and by the exported module."""
 
@@ -119,15 +125,18 @@ def check_padding(export: Export) -> str:
             )
         except SkippedError as error:
             fault = f"the padding of {name} cannot be tested ({error})"
+        reason = fault
         fault += (
             ". Let the model and the loss ignore padding, give its values as "
             "pad_values=, or let the collate function pad to one length."
         )
         if export.script.is_strict:
-            raise RehearsalError(
+            refusal = PaddingError(
                 f"{fault} Nothing has been changed. Pass strict=False to train "
                 "all the same."
             )
+            refusal.reason = reason
+            raise refusal
         warnings.warn(fault, stacklevel=2)
         return ""
     return "padding   leaves the loss as it is" if keys else ""
@@ -201,7 +210,9 @@ def _source(value: ir.Value | None) -> ir.Value | None:
 def check_order(export: Export) -> None:
     """A DataLoader that draws nothing must give the workers' first batches."""
     data = export.data
-    if not isinstance(data, DataLoaders) or data.has_generators():
+    if not isinstance(data, DataLoaders) or data.is_irregular:
+        return
+    if data.has_generators():
         return
     try:
         with keeping_globals():

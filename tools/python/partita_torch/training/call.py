@@ -14,14 +14,17 @@ from typing import Any
 from ..driver import Resolved
 from ..errors import InputError
 from ..targets import attention_options
+from ..workers.loader_rows import UNSEEN
 from . import batch_checks
 from .change_log import ChangeLog, refuse_lost
+from .data_loaders import DataLoaders
+from .entries import Entries, add_entries
 from .export import Export
 from .inspection import Inspection
 from .launch import Launch
 from .preparation import Preparation
 from .rehearsals import rehearse_step
-from .resumption import Identity
+from .resumption import Identity, has_one_shape
 from .runs import CHANGES, Notes, Run, index_of
 from .script import Script
 from .update_rehearsal import rehearse_updates
@@ -48,37 +51,84 @@ class Call:
         self._notes = Notes()
         # This is true once the call goes on from what a callback has changed.
         self._continues = False
+        self._last_unseen = ""
 
     def run(self) -> dict[str, Any]:
         script, preparation = self._script, self._preparation
         with preparation.cleanup as cleanup:
-            for line in (*script.data.notes, *script.extent.describe()):
-                script.say(line)
-            export = preparation.export(script.data)
-            chosen, lines = script.placement.choose(
-                script.options, script.callbacks.see_state
-            )
-            chosen |= attention_options(chosen | script.options)
-            for line in (*export.describe(), *lines):
-                script.say(line)
-            preparation.complete(export)
+            export, chosen = self._export()
             run = self._identity_of(export).find_run()
-            export = self._prepare(
-                export, None if script.options.get("restart") else run
-            )
+            resumed = None if script.options.get("restart") else run
+            # A run goes on as it began, unless the call says otherwise.
+            is_bound = resumed and has_one_shape(resumed)
+            if is_bound and not script.wishes.max_shapes and script.extent.take_one_shape():
+                export, chosen = self._export()
+            export = self._prepare(export, resumed)
             run = run or cleanup.enter_context(Run.create(export.file.stem))
             seed = self._notes.seed = self._identity_of(export).choose_seed(run)
             while True:
-                with self._offering(export, run) as launch:
+                entries = add_entries(export, seed, self._steps_done(run))
+                with self._offering(export, run, entries) as launch:
                     inspection = Inspection(launch, preparation)
                     options = chosen | self._options_of(export, run)
-                    has_ended = launch.start(options, inspection)
-                    inspection.commit()
-                if has_ended or not inspection.following:
-                    break
-                export, self._continues = inspection.following, True
+                    try:
+                        has_ended = launch.start(options | entries.options, inspection)
+                    except RuntimeError as error:
+                        if not self._is_unseen_shape(error):
+                            raise
+                    else:
+                        inspection.commit()
+                        if has_ended or not inspection.following:
+                            break
+                self._continues = True
+                export = inspection.following or self._export_again(run)
             self._identity_of(export).remember_seed(seed)
             return launch.metrics()
+
+    def _export(self) -> tuple[Export, dict[str, Any]]:
+        """Also returns the options that the script's devices have chosen."""
+        script, preparation = self._script, self._preparation
+        for line in (*script.data.notes, *script.extent.describe()):
+            script.say(line)
+        export = preparation.export(script.data)
+        chosen, lines = script.placement.choose(
+            script.options, script.callbacks.see_state
+        )
+        chosen |= attention_options(chosen | script.options)
+        for line in (*export.describe(), *lines):
+            script.say(line)
+        try:
+            preparation.complete(export)
+        except batch_checks.PaddingError as error:
+            data = script.data
+            if not (isinstance(data, DataLoaders) and data.may_forgo_padding()):
+                raise
+            script.say(f"note: {error.reason}, so each batch keeps its shape")
+            script.forgo_padding(error.reason)
+            export = preparation.export(script.data)
+            preparation.complete(export)
+        return export, chosen
+
+    def _steps_done(self, run: Run) -> int:
+        options = self._script.options
+        checkpoint = run.last_checkpoint(options.get("checkpoint"))
+        is_new = options.get("restart") and not self._continues
+        return index_of(checkpoint)["step"] if checkpoint and not is_new else 0
+
+    def _is_unseen_shape(self, error: RuntimeError) -> bool:
+        """True if a scan from the checkpoint on may find the batch's shape."""
+        is_new = str(error) != self._last_unseen
+        self._last_unseen = str(error)
+        return is_new and UNSEEN in str(error) and self._script.data.is_irregular
+
+    def _export_again(self, run: Run) -> Export:
+        script, preparation = self._script, self._preparation
+        script.say("note: that shape lay beyond the scan, and is compiled now")
+        export = preparation.export(script.reopen_data())
+        preparation.complete(export)
+        if script.objects:
+            preparation.plan(export, run.accepted(), is_changed=False)
+        return export
 
     def _prepare(self, export: Export, run: Run | None) -> Export:
         """Plans and rehearses a new run, or what is left of `run`."""
@@ -135,7 +185,7 @@ class Call:
         return export
 
     @contextlib.contextmanager
-    def _offering(self, export: Export, run: Run) -> Iterator[Launch]:
+    def _offering(self, export: Export, run: Run, entries: Entries) -> Iterator[Launch]:
         """Moves the files of an export into the run, with their notes."""
         before = run.notes
         notes = self._notes = dataclasses.replace(
@@ -173,6 +223,8 @@ class Call:
             else:
                 notes.model, notes.start = folder.name, export.weights
                 model = folder / export.file.name
+            for file in entries.files:
+                (folder / file.name).replace(model.with_name(file.name))
             notes.write(folder)
             yield Launch(export, run, notes, folder, model)
 

@@ -2,13 +2,16 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Prepares the DataLoaders of a call of train() for the workers."""
 
+import collections
 import contextlib
 import copy
 import itertools
+import math
 import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+import torch
 from torch.utils.data import DataLoader, IterableDataset, default_collate
 
 from ..errors import InputError
@@ -17,6 +20,7 @@ from ..workers.fields import DatasetError
 from ..workers.loader_rows import (
     Arrays,
     LoaderRows,
+    arrays_in,
     count_batches,
     padded,
     rows_in,
@@ -31,8 +35,13 @@ from .batches import (
     rebuild,
     spell,
 )
+from .buckets import covering
 from .datasets import Datasets, Example, Paths, Tensors, split, stacked
-from .padding import Lengths, Wishes
+from .padding import MOST_SHAPES, Lengths, Wishes, size_of
+from .survey import Shapes
+
+# A run by steps looks so many batches ahead for the end of a stream.
+_SIGHT_IN_STREAMS = 256
 
 
 def open_data(
@@ -79,25 +88,25 @@ def _loader_like(training: Any, dataset: Any) -> Any:
     return DataLoader(dataset, size, collate_fn=training.collate_fn)
 
 
-@contextlib.contextmanager
-def _reading() -> Iterator[None]:
-    try:
-        with keeping_globals():
-            yield
-    except DatasetError as error:
-        raise InputError(f"the DataLoader {error}") from None
-
-
 class DataLoaders(Datasets):
     """A sample is a row of a batch, after its collate function and its padding."""
 
     def __init__(self, loaders: dict[str, Any], wishes: Wishes) -> None:
-        self._wishes = wishes
+        self.wishes = wishes
         self.workers = loaders["data"].num_workers
-        with _reading():
+        with self.reading():
             self._loaders = [SeededLoader(each) for each in loaders.values()]
             self._steps = self._loaders[0].length
             super().__init__(loaders)
+
+    @staticmethod
+    @contextlib.contextmanager
+    def reading() -> Iterator[None]:
+        try:
+            with keeping_globals():
+                yield
+        except DatasetError as error:
+            raise InputError(f"the DataLoader {error}") from None
 
     def _first_sample(self) -> Any:
         batch = self._loaders[0].batch(0, 0)
@@ -106,13 +115,103 @@ class DataLoaders(Datasets):
         self.shared = frozenset(
             path for path, x in arrays.items() if not x.ndim
         )
-        self._lengths = Lengths(self._loaders, self._wishes)
-        self.padding = self._lengths.paddings[0]
-        self.notes += self._lengths.describe()
+        self.lengths = Lengths(self._loaders, self.wishes)
+        self.padding = self.lengths.paddings[0]
+        self.notes += self.lengths.describe()
         self.words = self._find_words(batch)
+        # These batches have the exported shape, if others have not.
+        self._leading_steps = self._choose_leading_steps()
+        self.is_irregular = bool(self._leading_steps)
+        self.is_uneven = self.is_irregular and self._has_uneven_passes()
+        if self.is_irregular:
+            batch = self._loaders[0].batch(0, self._leading_steps[0])
+            arrays = dict(fields_in(batch))
+            self.batch = rows_in(arrays)
+        self.leading_batch = batch
         arrays = padded(arrays, self.padding)
         row = {path: x[0] if x.ndim else x for path, x in arrays.items()}
         return rebuild(batch, dict(leaves_in(batch)) | row)
+
+    def _choose_leading_steps(self) -> list[int]:
+        """The largest batch leads, since the plan is made for its memory."""
+        survey, groups = self.lengths.surveys[0], collections.defaultdict(list)
+        for step, shapes in enumerate(survey.drawn):
+            rigid = (x for k, x in shapes.items() if k not in self.padding)
+            groups[survey.counts[step], tuple(rigid)].append(step)
+        if not survey.rows_vary and len({x for _, x in groups}) < 2:
+            return []
+
+        def room(steps: list[int]) -> Shapes:
+            return covering([survey.drawn[step] for step in steps])
+
+        leading = max(
+            groups.values(), key=lambda x: survey.counts[x[0]] * size_of(room(x))
+        )
+        if survey.rows_vary:
+            shapes = room(leading)
+            self.padding = {
+                path: (shapes[path], *x[1:]) for path, x in self.padding.items()
+            }
+        return leading
+
+    def _has_uneven_passes(self) -> bool:
+        loader = self._loaders[0]
+        if loader.is_sequential:
+            return False
+        counts = {loader.length, *map(loader.count_pass, range(3))}
+        if len(counts) > 1:
+            self.notes.append(
+                f"note: the DataLoader's passes have {min(counts)} to "
+                f"{max(counts)} batches. These are trained in their order, and "
+                f"each {loader.length} of them count as an epoch"
+            )
+        return len(counts) > 1
+
+    def batches_of(self, step: int, joined: int) -> range:
+        """Returns the numbers of the batches that follow so many steps."""
+        if not self._steps:
+            return range(step * joined, (step + 1) * joined)
+        epoch, place = divmod(step, math.ceil(self._steps / joined))
+        begin = epoch * self._steps
+        return range(
+            begin + place * joined, begin + min((place + 1) * joined, self._steps)
+        )
+
+    def rows_of_last_step(self, joined: int, steps: int) -> int | None:
+        """Returns None if the end of a pass is not within sight."""
+        loader, count = self._loaders[0], self._steps
+        if not count:
+            reach = range(min(steps * joined, _SIGHT_IN_STREAMS))
+            count = next((i + 1 for i in reach if loader.draw(0, i)[1]), 0)
+        if not count or math.ceil(count / joined) > steps:
+            return None
+        last = self.batch
+        # The step that needs a bad sample reports it, after a checkpoint.
+        with contextlib.suppress(Exception):
+            if loader.may_end_short():
+                last = rows_in(dict(fields_in(loader.batch(0, count - 1))))
+        batches = (count - 1) % joined + 1 if self._steps else joined
+        return (batches - 1) * self.batch + last
+
+    def fitted(
+        self,
+        example: Callable[[], Any],
+        paths: Paths,
+        shapes: Shapes,
+        rows: int,
+        trains: bool = True,
+    ) -> Tensors:
+        """Pads the batch of `example` to these shapes, and repeats its rows."""
+        padding = {
+            path: (shapes.get(path, x[0]), *x[1:])
+            for path, x in self.lengths.paddings[not trains].items()
+        }
+        with self.reading():
+            fields = self._example(example(), paths, padding).padded
+        return {
+            name: fields[name][torch.arange(rows) % len(fields[name])]
+            for name in paths
+        }
 
     def _find_words(self, first: Any) -> dict[FieldPath, str]:
         """The workers check all further batches for those that the step uses."""
@@ -132,14 +231,14 @@ class DataLoaders(Datasets):
 
     def count_samples(self) -> int:
         """A stream has epochs only once this has been asked."""
-        with _reading():
+        with self.reading():
             self._steps = self._steps or count_batches(self._loaders[0])
         return self._steps * self.batch
 
     def _described(
         self, key: str, paths: Paths, words: Mapping[FieldPath, str]
     ) -> Any:
-        padding = self._lengths.paddings[key != "data"]
+        padding = self.lengths.paddings[key != "data"]
         # Workers that persist from an earlier loop are not to be sent.
         loader = copy.copy(self.datasets[key])
         loader._iterator = None
@@ -163,22 +262,25 @@ class DataLoaders(Datasets):
         described = {x: self._described(x, every, words) for x in self.datasets}
         return described, [f"{name}={name}" for name in paths]
 
-    def _rows(self, key: str, paths: Paths, seed: int = 0) -> LoaderRows:
-        described = self._described(key, paths, {})
-        rows = LoaderRows(described, seed, [], key != "data")
-        with _reading():
-            rows.adopt(rows.measure())
-        return rows
-
     def reader(self, paths: Paths) -> Callable[[range], Tensors]:
-        rows = self._rows("data", paths)
+        if self.is_irregular:
+            shapes = {path: x[0] for path, x in self.padding.items()}
+            return lambda numbers: self.fitted(
+                lambda: self.first_batches(1 + numbers.start // self.batch)[-1],
+                paths,
+                shapes,
+                len(numbers),
+            )
+        rows = LoaderRows(self._described("data", paths, {}), 0, [], False)
+        with self.reading():
+            rows.adopt(rows.measure())
 
         def read(numbers: range) -> Tensors:
             # The rows of a batch belong together.
             start = numbers.start - numbers.start % min(
                 len(numbers), self.batch
             )
-            with _reading():
+            with self.reading():
                 return stacked(
                     [rows.get(start + i) for i in range(len(numbers))]
                 )
@@ -186,8 +288,11 @@ class DataLoaders(Datasets):
         return read
 
     def evaluated_rows(self, paths: Paths, seed: int) -> Iterator[Any]:
-        rows = self._rows("eval_data", paths, seed)
-        return map(rows.get, range(len(rows)))
+        described = self._described("eval_data", paths, {})
+        for batch in SeededLoader(described.loader, seed):
+            arrays = padded(arrays_in(batch, paths), described.padding)
+            for row in range(rows_in(arrays)):
+                yield {k: x[row] if x.ndim else x for k, x in arrays.items()}
 
     def examples(self, paths: Paths, count: int, size: int) -> list[Example]:
         if size > self.batch:
@@ -200,13 +305,17 @@ class DataLoaders(Datasets):
         ]
 
     def first_batches(self, count: int) -> list[Any]:
-        """Returns full batches, from the DataLoader's own iteration."""
+        """Returns full batches, from the DataLoader's own iteration if all fit."""
+        if self.is_irregular:
+            steps = itertools.islice(itertools.cycle(self._leading_steps), count)
+            with self.reading():
+                return [self._loaders[0].batch(0, step) for step in steps]
         batches = (
             each
             for each in epochs_of(self.datasets["data"])
             if rows_in(dict(fields_in(each))) == self.batch
         )
-        with _reading():
+        with self.reading():
             return list(itertools.islice(batches, count))
 
     def padded_keys(self) -> list[str]:
@@ -214,16 +323,24 @@ class DataLoaders(Datasets):
         return [
             key
             for key, padding in zip(
-                self.datasets, self._lengths.paddings, strict=True
+                self.datasets, self.lengths.paddings, strict=True
             )
             if padding
         ]
 
     def shortest(self, key: str, paths: Paths, rows: int) -> Example:
         """Returns the first rows of a loader's shortest batch."""
-        batch = self._lengths.shortest()[key != "data"]
-        padding = self._lengths.paddings[key != "data"]
+        batch = self.lengths.shortest()[key != "data"]
+        padding = self.lengths.paddings[key != "data"]
         return self._example(first_rows(batch, rows), paths, padding)
+
+    def may_forgo_padding(self) -> bool:
+        """True if the batches might each keep their own shape."""
+        wishes, survey = self.wishes, self.lengths.surveys[0]
+        shapes = {tuple(each.values()) for each in survey.drawn}
+        return not (wishes.max_length or wishes.pad_values) and (
+            len(shapes) <= (wishes.max_shapes or MOST_SHAPES) != 1
+        )
 
     def has_generators(self) -> bool:
         loader = self.datasets["data"]

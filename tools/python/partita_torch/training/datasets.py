@@ -85,6 +85,8 @@ class Datasets:
 
     # A DataLoader has its own values for these.
     batch = workers = 0
+    # Some DataLoaders make batches that no padding gives one shape.
+    is_irregular = False
     shared: frozenset[FieldPath] = frozenset()
 
     def __init__(self, datasets: dict[str, Any]) -> None:

@@ -4,9 +4,11 @@
 
 import contextlib
 import re
-from collections.abc import Iterator
+import warnings
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import onnx_ir as ir
 import safetensors.torch
 import torch
 
@@ -19,8 +21,9 @@ from ..staging import scratch_in
 from ..workers.seeding import keeping_globals
 from ..workers.startup import first_moments
 from . import step_export
+from .batches import FieldPath
 from .callbacks import Scorer
-from .datasets import Datasets, write_pickle
+from .datasets import Datasets, Tensors, write_pickle
 from .schedulers import hidden_from_step
 from .script import Script
 from .step import Recipe
@@ -48,7 +51,11 @@ class Export:
         name = re.sub(r"\W", "", type(script.module).__name__)
         self.file = scratch / f"{name}.onnx"
         result = self._trace()
+        # If set, class numbers in place of the labels get the built-in loss.
+        self._mixes_classes = False
         if step_export.has_soft_targets(recipe, result.model):
+            settings = {"label_smoothing", "class_axis"} & self.options.keys()
+            self._mixes_classes = not settings
             recipe.loss = step_export.soft_cross_entropy(self.options)
             self.options["loss"] = recipe.loss_flag
             result = self._trace()
@@ -64,8 +71,32 @@ class Export:
         self.operators = digest_of(x.op_type for x in self.model.graph)
 
     def _trace(self) -> Translation:
-        script, objects = self.script, self.script.objects
         samples = self.data.reader(self.recipe.paths)
+        return self._export(self.script.extent.batch, samples, self.file)
+
+    def trace_shape(self, batch: Tensors, file: Path) -> tuple[ir.Model, bool]:
+        """Writes the step for another shape, and returns it.
+
+        Also says whether it leaves the loss to --loss cross_entropy, which tells
+        the accuracy too.
+        """
+        rows, loss = len(next(iter(batch.values()))), self.recipe.loss
+        has_classes = self._mixes_classes and batch["labels"].ndim == 1
+        self.recipe.loss = "cross_entropy" if has_classes else loss
+        try:
+            # The first trace has given all warnings.
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore")
+                result = self._export(rows, lambda _: batch, file)
+                result.report(strict=self.script.is_strict)
+        finally:
+            self.recipe.loss = loss
+        return result.model, has_classes
+
+    def _export(
+        self, rows: int, samples: Callable[[range], Tensors], file: Path
+    ) -> Translation:
+        script, objects = self.script, self.script.objects
         with (
             hidden_from_step(objects.schedulers, objects.optimizers)
             if objects
@@ -73,11 +104,19 @@ class Export:
         ):
             return step_export.export_step(
                 self.recipe,
-                script.extent.batch,
+                rows,
                 samples,
                 script.keep_modes,
-                self.file,
+                file,
+                is_further=file != self.file,
             )
+
+    def used_fields(self) -> list[FieldPath]:
+        """A built-in loss reads its labels outside of the graph."""
+        recipe = self.recipe
+        idle = {x.name for x in self.model.graph.inputs if not x.uses()}
+        idle -= {x.name for x in self.model.graph.outputs}
+        return [path for name, path in recipe.paths.items() if name not in idle]
 
     def describe(self) -> Iterator[str]:
         step_export.warn_of_unused_fields(self.recipe, self.model)

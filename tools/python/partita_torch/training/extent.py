@@ -41,6 +41,14 @@ class Extent:
             self._epochs = 1
         # This stays 0 where nothing happens by epochs, so that no stream is counted.
         self.per_epoch = 0
+        # If this is set, the batches that fill no step make a smaller one.
+        self.keeps_rest = bool(data.batch)
+
+    def take_one_shape(self) -> bool:
+        """Returns True if that changes the steps of an epoch."""
+        before, self.keeps_rest = self.per_epoch, self._data.is_irregular
+        self.per_epoch = before and self._steps_in(self._data)
+        return self.per_epoch != before
 
     def count_epoch(self, is_needed: bool = False) -> int:
         options = self._options
@@ -60,14 +68,16 @@ class Extent:
         return not self.per_epoch or self.per_epoch == self._steps_in(data)
 
     def _steps_in(self, data: Datasets) -> int:
-        return max(1, data.count_samples() // self.batch)
+        steps, rest = divmod(data.count_samples(), self.batch)
+        return max(1, steps + bool(rest and self.keeps_rest))
 
     def describe(self) -> Iterator[str]:
         if not self._data.batch or self.batch == self._data.batch:
             return
         joined = self.batch // self._data.batch
         yield f"step      joins {joined} batches of the DataLoader"
-        samples = self._data.count_samples() if self.per_epoch else 0
+        drops = self.per_epoch and not self.keeps_rest
+        samples = self._data.count_samples() if drops else 0
         if rest := samples // self._data.batch % joined:
             yield (
                 f"note: the last {rest} batch(es) of each epoch fill no step, "

@@ -37,6 +37,7 @@ def train(
     scheduler_interval: str | Sequence[str] = "step",
     max_length: int | Mapping[Any, int] | None = None,
     pad_values: Mapping[Any, float] | None = None,
+    max_shapes: int | None = None,
     compute_metrics: Callable[[Any], Mapping[str, float]] | None = None,
     on_epoch_end: Callback | None = None,
     on_step_end: Callback | None = None,
@@ -79,9 +80,12 @@ def train(
             returns the rate or changes the groups, or a list of these.
         scheduler_interval: Whether it acts after each "step" or "epoch"; a list
             has one for each scheduler.
-        max_length: The length to which a DataLoader's batches of varying length
-            are padded, or a dict of lengths by field. Default: the longest found.
+        max_length: The greatest length of a DataLoader's batches, or a dict of
+            lengths by field. Default: the longest found.
         pad_values: What fields are padded with. Default: as the loader pads them.
+        max_shapes: The most shapes of a DataLoader's batches that are compiled
+            for training. With 1, all are padded to the greatest length, and a
+            short batch is filled up with copies. Default: 32.
         compute_metrics: A function of all predictions and labels of an evaluation,
             as in transformers. It returns a dict of numbers.
         on_epoch_end: A function of the module and the latest metrics. The
@@ -167,7 +171,12 @@ def train(
             chosen_loss,
             step,
             callbacks,
-            Wishes(max_length, pad_values, steps and steps * accumulation),
+            Wishes(
+                max_length,
+                pad_values,
+                steps and steps * accumulation,
+                max_shapes or (1 if _has_replicas(options) else max_shapes),
+            ),
             keep_modes,
             placement,
             options,
@@ -200,6 +209,12 @@ def train(
         data = {"data": dataset, "eval_data": eval_data}
         placement = stack.enter_context(on_host(code | others | data))
         return team.run(work, Objects(code, [*optimizers, *steppers]), dataset)
+
+
+def _has_replicas(options: Mapping[str, Any]) -> bool:
+    """True if gossip or DiLoCo is asked for, which take one shape only."""
+    words = f"{options.get('sync')} {options.get('allow')}"
+    return "gossip" in words or "diloco" in words or "own_data" in options
 
 
 def _choose_loss(

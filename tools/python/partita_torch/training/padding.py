@@ -1,13 +1,8 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Finds the fields whose length varies between batches, and how to pad them.
+"""Finds the fields whose length varies between batches, and how to pad them."""
 
-All limits are counts, so that the same call always finds the same lengths.
-"""
-
-import contextlib
 import dataclasses
-import itertools
 import math
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -17,14 +12,15 @@ import numpy as np
 from ..errors import InputError
 from ..text.labels import IGNORE_INDEX
 from ..workers import fields
-from ..workers.loader_rows import Arrays, Padding, rows_in
-from ..workers.loaders import SeededLoader, unshared
+from ..workers.loader_rows import Padding
+from ..workers.loaders import SeededLoader
 from .batches import FieldPath, fields_in, spell
+from .survey import MOST_SCANNED, Shapes, Survey, shapes_of
 
-# A probe takes a few samples from each of several batches.
-_PROBED_BATCHES, _PROBED_ROWS, _PROBED_BYTES = 16, 4, 32 << 20
-_ROWS_OF_EXTREMES = 64
-_MOST_SCANNED, _SCANNED_BYTES = 100_000, 2 << 30
+# This is EntryFlags::kMostEntries.
+MOST_SHAPES = 32
+# An evaluation with rows of so many times the size gets a shape of its own.
+_MUCH_LONGER = 1.5
 
 
 @dataclasses.dataclass
@@ -35,8 +31,15 @@ class Wishes:
     pad_values: Mapping[Any, float] | None
     # A run reads at most so many batches of a stream, if this is known.
     steps: int | None
+    max_shapes: int | None = None
+    # If this is set, it says why no field is padded.
+    against_padding: str = ""
 
     def __post_init__(self) -> None:
+        if self.max_shapes not in (None, *range(1, MOST_SHAPES + 1)):
+            raise InputError(
+                f"max_shapes is {self.max_shapes!r}, expected 1 to {MOST_SHAPES}"
+            )
         given: Any = 1 if self.max_length is None else self.max_length
         for each in given.values() if isinstance(given, Mapping) else [given]:
             if not isinstance(each, int | np.integer) or each < 1:
@@ -53,157 +56,47 @@ def _key_of(path: FieldPath) -> Any:
     return path[-1] if path else 0
 
 
-def _bytes_of(arrays: Arrays) -> int:
-    return sum(each.nbytes for each in arrays.values())
-
-
-Shapes = dict[FieldPath, tuple[int, ...]]
-
-
-def _shapes_of(batch: Any) -> Shapes:
-    return {path: x.shape[1:] for path, x in fields_in(batch)}
-
-
-class _Survey:
-    """Has the shapes of the rows that one loader makes."""
-
-    def __init__(self, loader: SeededLoader, most_steps: int | None) -> None:
-        self.loader, self._most_steps = loader, most_steps
-        # These are of its own batches, and of batches that are made up.
-        self.drawn: list[Shapes] = []
-        self.made_up: list[Shapes] = []
-        # These are single samples, each with the batch that it makes alone.
-        self.probes: list[tuple[Any, Arrays]] = []
-        self.shortest = loader.batch(0, 0)
-        self.rows = 0
-
-    def _add_probe(self, sample: Any) -> int:
-        alone = self.loader.loader.collate_fn(unshared([sample] * 2))
-        self.made_up.append(_shapes_of(alone))
-        self.probes.append((sample, dict(fields_in(alone))))
-        return _bytes_of(self.probes[-1][1])
-
-    def _probe_batch(self, step: int, most: int) -> int:
-        """Returns the bytes that it has read."""
-        loader = self.loader
-        # The step that needs a bad sample reports it, after a checkpoint.
-        with contextlib.suppress(Exception):
-            if not loader.collates:
-                self.made_up.append(_shapes_of(batch := loader.batch(0, step)))
-                return _bytes_of(dict(fields_in(batch)))
-            some = loader.draw(0, step)[0][:most]
-            samples = some if loader.is_stream else loader.fetch(some)
-            return sum(map(self._add_probe, samples))
-        return 0
-
-    def probe(self) -> None:
-        """A sample alone shows its length, even if most batches are full."""
-        loader, read = self.loader, 0
-        reach = (
-            _PROBED_BATCHES
-            if loader.is_sequential
-            else min(loader.length, 4096)
-        )
-        for step in range(0, reach, math.ceil(reach / _PROBED_BATCHES)):
-            if read <= _PROBED_BYTES:
-                read += self._probe_batch(step, _PROBED_ROWS)
-
-    def scan(self, most: int) -> None:
-        """Reads a pass, and then the samples that only later ones may draw."""
-        loader, read = self.loader, 0
-        is_indexed = loader.collates and not loader.is_stream
-        seen: set[int] = set()
-        sizes: list[float] = []
-        least = math.inf
-        with contextlib.suppress(Exception):
-            for step in itertools.islice(itertools.count(), self._most_steps):
-                drawn, is_last = loader.draw(0, step)
-                arrays = dict(fields_in(batch := loader.batch(0, step)))
-                self.drawn.append(_shapes_of(batch))
-                self.rows += rows_in(arrays)
-                read += _bytes_of(arrays)
-                sizes.append(_bytes_of(arrays) / rows_in(arrays))
-                if sizes[-1] < least:
-                    self.shortest, least = batch, sizes[-1]
-                seen.update(map(int, drawn) if is_indexed else ())
-                if is_last or self.rows >= most or read > _SCANNED_BYTES:
-                    break
-            count = len(loader.loader.dataset) if is_indexed else 0
-            unseen = (x for x in range(count) if x not in seen)
-            for index in itertools.islice(unseen, max(0, most - self.rows)):
-                if read > _SCANNED_BYTES:
-                    break
-                alone = unshared(loader.fetch([index]) * 2)
-                batch = loader.loader.collate_fn(alone)
-                self.made_up.append(_shapes_of(batch))
-                read += _bytes_of(dict(fields_in(batch)))
-        # These show how the collate function pads, even if few samples differ.
-        for size in {min(sizes), max(sizes)} if sizes else ():
-            self._probe_batch(sizes.index(size), _ROWS_OF_EXTREMES)
-
-    def padded_row(
-        self, path: FieldPath, probes: list[tuple[Any, Arrays]]
-    ) -> tuple[np.ndarray, np.ndarray] | None:
-        """Returns a short sample alone, and as it is padded beside a long one."""
-        with contextlib.suppress(Exception):
-            ordered = sorted(probes, key=lambda probe: probe[1][path].size)
-            (short, alone), (long, _) = ordered[0], ordered[-1]
-            both = self.loader.loader.collate_fn(unshared([long, short]))
-            row = dict(fields_in(both))[path][-1]
-            if row.size > alone[path][0].size and _is_padded(
-                alone[path][0], row
-            ):
-                return alone[path][0], row
-        return None
-
-
 class Lengths:
     """The first of `loaders` is that of training."""
 
     def __init__(self, loaders: list[SeededLoader], wishes: Wishes) -> None:
         self._wishes = wishes
-        self._surveys = [
-            _Survey(each, wishes.steps if each.is_stream and not i else None)
+        self.surveys = [
+            Survey(each, wishes.steps if each.is_stream and not i else None)
             for i, each in enumerate(loaders)
         ]
-        self._first = _shapes_of(self._surveys[0].shortest)
+        self._first = shapes_of(self.surveys[0].shortest)
         self._check_names()
-        # Each loader pads with its own values, and all to the same shapes.
+        # Each loader pads with its own values, up to these shapes.
         self.paddings: list[dict[FieldPath, Padding]] = [{} for _ in loaders]
-        for each in self._surveys:
+        for each in self.surveys:
             each.probe()
-        if not wishes.max_length and not any(
-            map(self._varying_dims, self._first)
+        if not (
+            wishes.max_length
+            or any(map(self._varying_dims, self._first))
+            or any(each.rows_vary for each in self.surveys)
         ):
             return
         is_given = wishes.max_length and not isinstance(
             wishes.max_length, Mapping
         )
-        for each in self._surveys:
-            each.scan(_MOST_SCANNED // 100 if is_given else _MOST_SCANNED)
-        self._choose_padding()
+        for each in self.surveys:
+            each.scan(MOST_SCANNED // 100 if is_given else MOST_SCANNED)
+        if not wishes.against_padding:
+            self._choose_padding()
 
     def shortest(self) -> list[Any]:
         """Returns the shortest batch of each loader."""
-        return [each.shortest for each in self._surveys]
+        return [each.shortest for each in self.surveys]
 
     def describe(self) -> Iterator[str]:
-        padding, training = self.paddings[0], self._surveys[0]
-        if not padding:
-            return
         parts = [
-            f"{_spell(path)} to {list(shape)} with {fill:g}"
+            f"{spell_field(path)} up to {list(shape)} with {fill:g}"
             f"{' in front' * is_left}"
-            for path, (shape, fill, is_left) in padding.items()
+            for path, (shape, fill, is_left) in self.paddings[0].items()
         ]
-        path, (shape, _, _) = next(iter(padding.items()))
-        drawn = training.drawn or [self._first]
-        mean = np.mean([math.prod(each[path]) for each in drawn])
-        yield (
-            f"padding   {', '.join(parts)}; in {training.rows} scanned samples, "
-            f"this is {max(0, 1 - mean / math.prod(shape)):.0%} of a step, beside "
-            "the collate function's own"
-        )
+        if parts:
+            yield f"padding   {', '.join(parts)}"
 
     def _check_names(self) -> None:
         known = [_key_of(path) for path in self._first]
@@ -215,8 +108,9 @@ class Lengths:
                         f"{option} names {key!r}, and a batch has {known}"
                     )
 
-    def _all_shapes(self) -> list[Shapes]:
-        found = (x for each in self._surveys for x in each.drawn + each.made_up)
+    def _all_shapes(self, loaders: int | None = None) -> list[Shapes]:
+        surveys = self.surveys[:loaders]
+        found = (x for each in surveys for x in each.drawn + each.made_up)
         return [self._first, *(self._first | each for each in found)]
 
     def _varying_dims(self, path: FieldPath) -> list[int]:
@@ -244,43 +138,26 @@ class Lengths:
                 for x, n in lengths.items()
                 if n == next(iter(lengths.values()))
             }
-        probes = [x for each in self._surveys for x in each.probes]
+        probes = [x for each in self.surveys for x in each.probes]
         rows = [
             {
                 x: each.padded_row(x, each.probes) or each.padded_row(x, probes)
                 for x in dims
             }
-            for each in self._surveys
+            for each in self.surveys
         ]
         shapes = {
             path: self._shape_for(path, dims)
             for path in dims
             if self._is_named(path) or any(each[path] for each in rows)
         }
-        for survey, padded, padding in zip(
-            self._surveys, rows, self.paddings, strict=True
-        ):
-            for path, row in padded.items():
-                if not (row or self._is_named(path)):
-                    self._require_shape(
-                        survey, path, (self._first | shapes)[path]
-                    )
+        for padded, padding in zip(rows, self.paddings, strict=True):
             padding |= self._fills(shapes, padded)
-
-    def _require_shape(
-        self, survey: _Survey, path: FieldPath, shape: tuple[int, ...]
-    ) -> None:
-        """Zeros around an image, say, would be another sample."""
-        for each in survey.drawn:
-            if each.get(path, shape) != shape:
-                name = "dataset" if survey is self._surveys[0] else "eval_data"
-                raise InputError(
-                    f"{_spell(path)} of {name} has rows of {list(each[path])}, "
-                    f"and the step is compiled for {list(shape)}. Its collate "
-                    "function does not pad them, so neither does Partita. Give "
-                    "all batches one shape; or if the step ignores padding, ask "
-                    f"for it by pad_values={{{_key_of(path)!r}: 0}}"
-                )
+        own = {path: self._shape_for(path, dims, loaders=1) for path in shapes}
+        if self._wishes.max_shapes != 1 and (
+            size_of(shapes) > _MUCH_LONGER * size_of(own)
+        ):
+            self.paddings[0] = self._fills(own, rows[0])
 
     def _fills(
         self, shapes: Shapes, rows: dict[FieldPath, Any]
@@ -289,7 +166,7 @@ class Lengths:
         sides = {
             path: x and _is_padded_in_front(*x) for path, x in rows.items()
         }
-        first = dict(fields_in(self._surveys[0].shortest))
+        first = dict(fields_in(self.surveys[0].shortest))
         found = {}
         for path, shape in shapes.items():
             side, key = sides[path], _key_of(path)
@@ -303,9 +180,12 @@ class Lengths:
         return found
 
     def _shape_for(
-        self, path: FieldPath, dims: dict[FieldPath, list[int]]
+        self,
+        path: FieldPath,
+        dims: dict[FieldPath, list[int]],
+        loaders: int | None = None,
     ) -> tuple[int, ...]:
-        every = self._all_shapes()
+        every = self._all_shapes(loaders)
 
         def sizes(field: FieldPath, dim: int) -> np.ndarray:
             return np.array([each[field][dim] for each in every])
@@ -330,22 +210,12 @@ class Lengths:
         return tuple(shape)
 
 
-def _spell(path: FieldPath) -> str:
+def size_of(shapes: Shapes) -> int:
+    return sum(map(math.prod, shapes.values()))
+
+
+def spell_field(path: FieldPath) -> str:
     return f"batch{spell(path).removeprefix('sample')}"
-
-
-def _is_padded(alone: np.ndarray, row: np.ndarray) -> bool:
-    """False if the collate function has resized or repeated the sample."""
-    # Positions count on beyond the sample, and its other fields tell the padding.
-    if row.ndim == 1 and np.array_equal(row, np.arange(len(row))):
-        return True
-    for is_left in False, True:
-        added = np.ones(row.shape, bool)
-        box = (slice(-n, None) if is_left else slice(n) for n in alone.shape)
-        added[tuple(box)] = False
-        if len(np.unique(row[added])) == 1:
-            return True
-    return False
 
 
 def _is_padded_in_front(alone: np.ndarray, row: np.ndarray) -> bool | None:

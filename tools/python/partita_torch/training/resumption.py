@@ -31,6 +31,10 @@ def has_run_as_wrapped(module: Any, options: Mapping[str, Any]) -> bool:
     )
 
 
+def has_one_shape(run: Run) -> bool:
+    return bool(run.notes.call) and not run.notes.has_shapes
+
+
 @dataclasses.dataclass
 class Identity:
     """A call is known by what it computes, and not by where or for how long."""
@@ -43,6 +47,7 @@ class Identity:
     def notes(self) -> Notes:
         export = self.export
         notes = Notes(self._digests(export.graph)[0], export.graph)
+        notes.has_shapes = export.script.extent.keeps_rest
         if export.data.batch:
             lengths = [x[0] for x in export.data.padding.values()]
             notes.lengths = repr(lengths)

@@ -54,6 +54,8 @@ class Notes:
     # The export is in the folder of this name, and was made after so many steps.
     model: str = ""
     model_step: int = 0
+    # Up to version 0.3.0, a run had one shape, and filled its short batches up.
+    has_shapes: bool = False
     # Version 0.2.0 had none.
     seed: int | None = None
     optimizer: dict[str, Any] | None = None

@@ -35,15 +35,30 @@ class Script:
     placement: Placement
     # These are options of `partita train`, whether from keywords or from a file.
     options: dict[str, Any]
-    accumulation: dataclasses.InitVar[int]
+    accumulation: int
     objects: Optimization | None = None
     # A batch has the samples of so many processes of a script for DDP.
     replicas: int = 1
 
-    def __post_init__(self, accumulation: int) -> None:
-        self.data = self._open_data()
-        self.extent = Extent(self.data, self.options, accumulation)
+    def __post_init__(self) -> None:
+        self._has_batch = "batch" in self.options
+        self._measure_data()
         self.progress = Progress(lambda: self.extent.count_epoch(True))
+
+    def _measure_data(self) -> None:
+        self.data = self._open_data()
+        self.extent = Extent(self.data, self.options, self.accumulation)
+        if self.wishes.max_shapes == 1:
+            self.extent.take_one_shape()
+
+    def forgo_padding(self, reason: str) -> None:
+        """Lets each batch keep the shape that its collate function gives it."""
+        self.wishes.against_padding = reason
+        has_epochs = bool(self.extent.per_epoch)
+        if not self._has_batch:
+            del self.options["batch"]
+        self._measure_data()
+        self.extent.count_epoch(has_epochs)
 
     @property
     def is_strict(self) -> bool:
@@ -66,7 +81,7 @@ class Script:
 
     def say(self, line: str) -> None:
         is_routine = line.startswith(
-            ("step", "rehearsed", "schedule", "padding", "changed")
+            ("step", "rehearsed", "schedule", "padding", "shapes", "changed")
         )
         if not (is_routine and self.options.get("quiet")):
             print(line, flush=True)

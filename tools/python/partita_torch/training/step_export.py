@@ -17,7 +17,7 @@ from ..errors import InputError
 from ..exporting.interface import example_arguments, named_outputs
 from ..exporting.pipeline.modes import enter_training
 from ..exporting.snapshot import untouched
-from ..exporting.onnx.stored_state import make_writes_persistent, save
+from ..exporting.onnx.stored_state import leave_out, make_writes_persistent, save
 from ..exporting.pipeline.tracer import (
     Tensors,
     Tracer,
@@ -70,12 +70,19 @@ def export_step(
     samples: Callable[[range], Tensors],
     keep_modes: bool,
     file: Path,
+    is_further: bool = False,
 ) -> Translation:
-    """Lets `recipe` adopt the further modules that the trace comes across."""
-    examples = [
-        as_tensor(array.dtype.type(0)).expand(batch, *array.shape)
-        for array in map(recipe.field, recipe.inputs)
-    ]
+    """Lets `recipe` adopt the further modules that the trace comes across.
+
+    A further shape takes its sizes from `samples`, and is saved without weights.
+    """
+    if is_further:
+        examples = [samples(range(batch))[name] for name in recipe.inputs]
+    else:
+        examples = [
+            as_tensor(array.dtype.type(0)).expand(batch, *array.shape)
+            for array in map(recipe.field, recipe.inputs)
+        ]
 
     @functools.cache
     def first_batch() -> list[torch.Tensor]:
@@ -102,6 +109,9 @@ def export_step(
                 )
                 result = translate(tracer, list(recipe.inputs))
                 make_writes_persistent(result.model)
+                if is_further:
+                    weights = root.named_parameters(remove_duplicate=False)
+                    leave_out(result.model, dict(weights))
                 save(result.model, file)
                 return result
         except UnownedTensorError as error:
@@ -143,8 +153,11 @@ def soft_cross_entropy(options: dict[str, Any]) -> Any:
 
     def loss(output: Any, target: torch.Tensor) -> Any:
         logits = next(iter(select_outputs(output).values())).movedim(axis, 1)
+        # An evaluation may have class numbers where training mixes them.
+        if target.is_floating_point():
+            target = target.movedim(axis, 1)
         return torch.nn.functional.cross_entropy(
-            logits, target.movedim(axis, 1), label_smoothing=smoothing
+            logits, target, label_smoothing=smoothing
         )
 
     return loss

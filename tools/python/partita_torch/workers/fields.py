@@ -34,6 +34,16 @@ class Input:
     key: str
 
 
+@dataclasses.dataclass
+class Entry:
+    """One shape of the program, which takes batches of so many rows."""
+
+    number: int
+    rows: int
+    trains: bool
+    inputs: list[Input]
+
+
 def names_target(key: object) -> bool:
     words = re.findall(r"[a-z]+", str(key).lower())
     return key not in _NOT_TARGETS and any(
@@ -85,7 +95,11 @@ def arrays_of(sample: Any) -> dict[Any, np.ndarray]:
 
 
 def _fits(array: np.ndarray, shape: Sequence[int]) -> bool:
-    return [n for n in array.shape if n != 1] == [n for n in shape if n != 1]
+    return squeezed(array.shape) == squeezed(shape)
+
+
+def squeezed(shape: Sequence[int]) -> list[int]:
+    return [n for n in shape if n != 1]
 
 
 def label_of(key: object) -> str:

@@ -21,8 +21,10 @@ Arrays = dict[Any, np.ndarray]
 # that goes in front. It is a tuple, so that hosts need no package to unpickle it.
 Padding = tuple[tuple[int, ...], float, bool]
 
+# By these words, train() knows that it has to compile a further shape.
+UNSEEN = "no shape was compiled for it"
 # So many batches stand for a stream without an end.
-_ENDLESS = 1 << 36
+ENDLESS = 1 << 36
 _MOST_COUNTED = 200_000
 # Ranks read ahead, and may then ask again for an earlier batch of a stream. Its
 # worker keeps about so many numbers.
@@ -119,6 +121,7 @@ class LoaderRows(Samples):
             facts.get("padding", {}),
         )
         self._words = facts.get("words", {})
+        self._facts = facts
         self._steps: int = facts.get("steps") or self._loader.length
         self._evaluates = evaluates
         self._batch_of = functools.lru_cache(maxsize=4)(self._make_batch)
@@ -142,7 +145,7 @@ class LoaderRows(Samples):
             "_shapes": {name: x.shape[1:] for name, x in arrays.items()},
             "_is_mapping": self._paths is not None
             or isinstance(first, Mapping),
-            "length": ((steps or _ENDLESS) - 1) * rows + last,
+            "length": ((steps or ENDLESS) - 1) * rows + last,
         }
 
     def adopt(self, attributes: dict[str, Any]) -> None:
@@ -163,7 +166,7 @@ class LoaderRows(Samples):
         loader, notes = self._loader.loader, []
         if self._loader.is_stream and loader.num_workers > 1:
             notes.append("is read by one worker, in the order of num_workers=0")
-        if not self._evaluates and self._loader.may_end_short():
+        if not self._evaluates and self._is_filled_up():
             ends = "may end" if self.is_sequential else "ends"
             notes.append(
                 f"{ends} a pass with a short batch, which is filled up with "
@@ -171,6 +174,9 @@ class LoaderRows(Samples):
                 + "; drop_last=True avoids that" * self._loader.collates
             )
         return notes
+
+    def _is_filled_up(self) -> bool:
+        return self._loader.may_end_short()
 
     def worker_of(self, number: int) -> int | None:
         if self._loader.has_separate_rows:
@@ -189,6 +195,9 @@ class LoaderRows(Samples):
             arrays = self._flatten(self._loader.loader.collate_fn([sample]))
         else:
             arrays = self._batch_of(epoch, step)
+        return self._row_of(arrays, row)
+
+    def _row_of(self, arrays: Arrays, row: int) -> Any:
         found = {k: x[row % len(x)] if x.ndim else x for k, x in arrays.items()}
         return (
             found
@@ -203,8 +212,8 @@ class LoaderRows(Samples):
             if arrays[name].shape[1:] != shape:
                 raise DatasetError(
                     f"has rows of {list(arrays[name].shape[1:])} in {name!r}, and batch 0 of "
-                    f"{list(shape)}; give them one shape, or if the step ignores padding, "
-                    "the same call with max_length= pads them and goes on"
+                    f"{list(shape)}: {UNSEEN}. Give them one shape, or if the step ignores "
+                    "padding, the same call with max_length= pads them and goes on"
                 )
         return arrays
 
@@ -216,6 +225,6 @@ class LoaderRows(Samples):
     def _check_size(self, rows: int, is_last: bool) -> None:
         if rows > self._rows or (rows < self._rows and not is_last):
             raise DatasetError(
-                f"has {rows} samples, and batch 0 has {self._rows}; only the "
-                "last of an epoch may have fewer, so give all one size"
+                f"has {rows} samples, and batch 0 has {self._rows}: {UNSEEN}. "
+                "Give all one size, or compile an --entry for each"
             )

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import bisect
 import collections
 import copy
 import functools
@@ -116,6 +117,8 @@ class SeededLoader:
         self._reseed = Reseeder([loader.collate_fn, owned])
         self._cursor_of = functools.lru_cache(maxsize=2)(self._new_cursor)
         self._epoch = self._next = 0
+        # The passes that have been counted end before these batches.
+        self._ends = [0]
         # So many of the last batches can be drawn again without a new beginning.
         self.kept = 1 if self.is_stream else 256
 
@@ -134,6 +137,22 @@ class SeededLoader:
     def draw(self, epoch: int, step: int) -> tuple[Any, bool]:
         """Returns a batch's indices, or a stream's samples, and if a pass ends."""
         return self._cursor_of(epoch)[step]  # type: ignore[no-any-return]
+
+    def count_pass(self, epoch: int) -> int:
+        """A sampler with a budget of tokens may not keep to its length."""
+        return next(i for i in itertools.count() if self.draw(epoch, i)[1]) + 1
+
+    def locate(self, number: int, is_uneven: bool = False) -> tuple[int, int]:
+        """Returns the epoch and the step of a batch that counts through all."""
+        if self.is_sequential:
+            return 0, number
+        if not is_uneven:
+            return divmod(number, self.length)
+        while self._ends[-1] <= number:
+            count = self.count_pass(len(self._ends) - 1)
+            self._ends.append(self._ends[-1] + count)
+        epoch = bisect.bisect_right(self._ends, number) - 1
+        return epoch, number - self._ends[epoch]
 
     def may_end_short(self) -> bool:
         """False if the last batch of a pass is known to be as large as the first."""

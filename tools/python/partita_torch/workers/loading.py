@@ -39,7 +39,11 @@ def _namespace(path: Path, content: Path, seed: int) -> dict[str, Any]:
         appended = os.environ.get("PARTITA_APPENDED_PATH", "").split(os.pathsep)
         sys.path.sort(key=lambda each: bool(each) and each in appended)
         with content.open("rb") as file:
-            return dict(pickle.load(file))
+            names = dict(pickle.load(file))
+            # train() appends what it has found out about the shapes of a run.
+            for name, facts in (pickle.load(file) if file.peek(1) else {}).items():
+                vars(names[name]).update(facts)
+            return names
     source = content.read_bytes()
     # What the file draws as it runs, such as a split, must be alike on all hosts.
     if b"torch" in source and importlib.util.find_spec("torch"):
@@ -136,6 +140,13 @@ class Samples:
         if not self.patches:
             return self.items[index]
         return self.items[index // self.patches][index % self.patches]
+
+    def check(self, sample: dict[Any, np.ndarray]) -> None:
+        """Raises what writing the fields of this sample would."""
+        for each in self.inputs:
+            if each.name in self.keys:
+                out = np.empty(each.shape, each.dtype)
+                fields.store(sample, self.keys[each.name], out)
 
     def views(self, memory: Any, begin: int) -> list[tuple[Any, np.ndarray]]:
         """Returns each input's key, and its place in the slot at `begin`."""

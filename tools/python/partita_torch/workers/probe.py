@@ -102,10 +102,7 @@ def _inspect(samples: Samples) -> dict[str, Any]:
             sample = sample[0]
         samples.keys = fields.match(sample, samples.inputs)
         arrays = fields.arrays_of(sample)
-        for each in samples.inputs:
-            if each.name in samples.keys:
-                out = np.empty(each.shape, each.dtype)
-                fields.store(arrays, samples.keys[each.name], out)
+        samples.check(arrays)
     except BaseException as error:
         return {"error": explain(error)}
     return {
@@ -132,10 +129,9 @@ def probe(samples: Samples) -> dict[str, Any]:
     # Another process makes them again in another order.
     again = in_child(lambda: _digests(samples, reversed(first), least=1))
     repeats = again.items() <= first.items()
-    found |= samples.describe()
+    found |= {"inputs": list(samples.keys)} | samples.describe()
     return found | {
         "samples": len(samples),
-        "inputs": list(samples.keys),
         "repeats": repeats,
         "digest": f"{len(samples)}:{first.get(0, '')[:16] if repeats else ''}",
     }

@@ -13,8 +13,9 @@ from typing import Any
 
 import numpy as np
 
-from .fields import DatasetError, Input, arrays_of, count_patches
+from .fields import DatasetError, Entry, Input, arrays_of, count_patches
 from .loader_rows import LoaderRows
+from .loader_steps import LoaderSteps
 from .loaders import is_loader
 from .loading import Samples, check_map_style, explain, load, names_in
 from .probe import moments_of, probe, spread_moments
@@ -38,12 +39,29 @@ def _enter_launch_directory() -> Path | None:
 
 
 def _samples_of(
-    data: Any, seed: int, inputs: list[Input], evaluates: bool
+    data: Any, seed: int, entries: list[Entry], evaluates: bool
 ) -> Samples:
-    if is_loader(data) or isinstance(data, types.SimpleNamespace):
-        return LoaderRows(data, seed, inputs, evaluates)
-    check_map_style(data)
-    return Samples(data, seed, inputs)
+    """Without `entries`, the samples are only looked at."""
+    is_described = isinstance(data, types.SimpleNamespace)
+    facts = vars(data) if is_described else {}
+    inputs = entries[0].inputs if entries else []
+    if not (is_described or is_loader(data)):
+        check_map_style(data)
+        return Samples(data, seed, inputs)
+    # Evaluation cuts batches of one shape anew, and fills up only the last.
+    if facts.get("varies", len(entries) > 1):
+        return LoaderSteps(
+            data, seed, entries or [Entry(0, 1, True, [])], evaluates
+        )
+    return LoaderRows(data, seed, inputs, evaluates)
+
+
+def _entries_for(request: dict[str, Any], evaluates: bool) -> list[Entry]:
+    listed = request["entries"]["evaluation" if evaluates else "training"]
+    return [
+        Entry(**each | {"inputs": [Input(**x) for x in each["inputs"]]})
+        for each in listed
+    ]
 
 
 def first_moments(data: Any) -> tuple[int, list[list[float]]]:
@@ -75,14 +93,15 @@ def _compare_with_caller(data: Any, expected: Any) -> None:
 
 def open_server(request: dict[str, Any]) -> Server:
     copies, seed = _enter_launch_directory(), request["seed"]
-    inputs = [Input(**each) for each in request["inputs"]]
     datasets, descriptions = [], []
     host = uuid.uuid4().hex
     for file, name, evaluates in request["datasets"]:
         try:
             data = load(file, name, copies, seed)
-            datasets.append(_samples_of(data, seed, inputs, evaluates))
+            entries = _entries_for(request, evaluates)
+            datasets.append(_samples_of(data, seed, entries, evaluates))
             found = probe(datasets[-1])
+            found.setdefault("entries", [entries[0].number])
             names = names_in(file, copies, seed)
             _compare_with_caller(data, names.get(f"moments of {name}"))
             if request["has_other_hosts"]:

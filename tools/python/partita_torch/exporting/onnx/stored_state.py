@@ -3,7 +3,7 @@
 """Describes a module's tensors in its ONNX model, and writes the file."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from pathlib import Path
 
 import onnx
@@ -97,12 +97,13 @@ def leave_in_files(
 
 
 def leave_out_unknown(model: ir.Model) -> None:
-    """Turns placeholders into inputs, as ONNX has no initializer without data."""
-    names = [
-        name
-        for name, value in model.graph.initializers.items()
-        if placeholder_of(value) is not None
-    ]
+    values = model.graph.initializers.items()
+    leave_out(model, {k for k, x in values if placeholder_of(x) is not None})
+
+
+def leave_out(model: ir.Model, absent: Container[str]) -> None:
+    """Turns these into inputs, as ONNX has no initializer without data."""
+    names = [name for name in model.graph.initializers if name in absent]
     for name in names:
         _turn_into_input(model.graph, name)
     if names:

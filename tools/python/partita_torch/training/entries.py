@@ -1,0 +1,121 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Exports the further shapes of a run, and names them to `partita train`."""
+
+import contextlib
+import dataclasses
+import pickle
+import warnings
+from pathlib import Path
+from typing import Any
+
+import onnx_ir as ir
+
+from ..digests import digest_of
+from ..errors import InputError
+from .data_loaders import DataLoaders
+from .export import DATASETS, Export
+from .padding import MOST_SHAPES
+from .shapes import Shape, ShapeChoice
+
+
+@dataclasses.dataclass
+class Entries:
+    # These files have to lie beside the model.
+    files: list[Path] = dataclasses.field(default_factory=list)
+    options: dict[str, list[str]] = dataclasses.field(default_factory=dict)
+
+
+def add_entries(export: Export, seed: int, first_step: int) -> Entries:
+    """Prepares a launch that begins after so many steps of its run."""
+    script, data, entries = export.script, export.data, Entries()
+    if not isinstance(data, DataLoaders):
+        return entries
+    most = script.wishes.max_shapes or MOST_SHAPES
+    choice = ShapeChoice(
+        data,
+        export.used_fields(),
+        script.extent.batch // data.batch,
+        most if data.is_irregular or script.extent.keeps_rest else 1,
+    )
+    tracer = _Tracer(export, choice.entries[0])
+    with data.reading():
+        choice.add_training(seed, range(first_step, script.extent.last_step()))
+    # The traces show whether the size of a prediction depends on the length.
+    predicts = bool(script.callbacks.compute_metrics)
+    for shape in choice.entries[1:] if predicts else ():
+        with contextlib.suppress(InputError):
+            tracer.source_of(shape)
+    with data.reading():
+        choice.add_evaluation(predicts and not tracer.agrees_on_outputs())
+    for line in choice.describe():
+        script.say(line)
+    for shape in choice.entries[1:]:
+        try:
+            source = tracer.source_of(shape)
+        except InputError as error:
+            fault = (
+                f"the step cannot be exported for batches of {shape}: {error}"
+            )
+            if not shape.is_optional:
+                raise InputError(fault) from error
+            warnings.warn(fault, stacklevel=2)
+            continue
+        words = [f"batch={shape.rows}"]
+        words += ["optional"] * shape.is_optional
+        words += ["train-only"] * (not shape.evaluates)
+        flag = "entry" if shape.trains else "eval_entry"
+        entries.options.setdefault(flag, []).append(",".join(words + source))
+    entries.files = list(export.scratch.glob("shape-*"))
+    with (export.scratch / DATASETS).open("ab") as stream:
+        pickle.dump(choice.facts, stream)
+    return entries
+
+
+class _Tracer:
+    """A trace serves all batch sizes, unless the step has needed to know its own."""
+
+    def __init__(self, export: Export, leader: Shape) -> None:
+        self._export = export
+        self._sources: dict[str, list[str]] = {}
+        self._outputs: list[list[Any]] = []
+        self._note(leader, export.model, [])
+
+    def _note(self, shape: Shape, model: ir.Model, source: list[str]) -> None:
+        sizes = model.graph.inputs[0].shape
+        has_free_batch = sizes is not None and not isinstance(sizes[0], int)
+        self._sources[self._key_of(shape, has_free_batch)] = source
+        self._outputs.append(
+            [x.shape[1:] for x in model.graph.outputs if x.shape]
+        )
+
+    def agrees_on_outputs(self) -> bool:
+        """True if several traces all give a sample outputs of the same sizes."""
+        first, *others = self._outputs
+        return bool(others) and all(each == first for each in others)
+
+    def _key_of(self, shape: Shape, has_free_batch: bool) -> str:
+        inputs = set(self._export.recipe.inputs.values())
+        sizes = [x for path, x in shape.fields.items() if path in inputs]
+        return repr(sizes if has_free_batch else [shape.rows, *sizes])
+
+    def source_of(self, shape: Shape) -> list[str]:
+        """Returns the words of --entry that name the file, if it has its own."""
+        for has_free_batch in True, False:
+            if (key := self._key_of(shape, has_free_batch)) in self._sources:
+                return self._sources[key]
+        export = self._export
+        assert isinstance(export.data, DataLoaders)
+        # The same name in each call lets a resumed run find its program cached.
+        file = export.scratch / f"shape-{digest_of([key])[:8]}.onnx"
+        batch = export.data.fitted(
+            shape.example,
+            export.recipe.paths,
+            shape.fields,
+            shape.rows,
+            shape.trains,
+        )
+        model, has_classes = export.trace_shape(batch, file)
+        words = ["loss=cross_entropy"] * has_classes + [f"file={file.name}"]
+        self._note(shape, model, words)
+        return words
