@@ -329,7 +329,9 @@ def test_lightning():
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("name", ["resnet", "distilbert", "gpt", "diffusion"])
+@pytest.mark.parametrize(
+    "name", ["resnet", "distilbert", "gpt", "diffusion", "wav2vec2", "aspects"]
+)
 def test_usual_scripts_follow_their_loops(name):
     import scripts
 

@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Trains each of four usual scripts by its own loop, and by one call in its place.
+"""Trains each of some usual scripts by its own loop, and by one call in its place.
 
 Both get the same cores, and make their batches on them. The exit code is 1 if
 the losses or the metrics differ.
@@ -23,7 +23,7 @@ from usual_scripts import SCRIPTS, STEPS, loop
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 import partita_torch
 
-WARM_UP, TOLERANCE = 4, 5e-3
+WARM_UP, TOLERANCE = STEPS // 2, 5e-3
 Lines = list[dict[str, Any]]
 
 
@@ -63,7 +63,6 @@ def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
             **script,
             steps=STEPS,
             ranks=arguments.ranks,
-            search="off",
             seed=0,
             run_dir=f"{folder}/run",
         )["history"]

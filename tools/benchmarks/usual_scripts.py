@@ -16,9 +16,11 @@ import numpy as np
 import torch
 import torch.nn.functional as F
 from torch import optim
+from torch.nn.utils.rnn import pad_sequence
 from torch.utils.data import DataLoader, TensorDataset, default_collate
 
 Script = dict[str, Any]
+# These are two epochs, of which the second is timed.
 STEPS = 20
 
 
@@ -29,6 +31,13 @@ def pictures(count: int, size: int) -> TensorDataset:
     return TensorDataset(
         patterns[labels] + torch.randn(count, 3, size, size), labels
     )
+
+
+def grouped(lengths: list[int], size: int) -> list[list[int]]:
+    """Returns batches of similar lengths in a random order. One is short."""
+    order = np.argsort(lengths, kind="stable")[::-1].tolist()
+    batches = [order[i : i + size] for i in range(0, len(order), size)]
+    return [batches[i] for i in torch.randperm(len(batches) - 1)] + batches[-1:]
 
 
 def resnet() -> Script:
@@ -73,12 +82,12 @@ def distilbert() -> Script:
         name, dropout=0.0, attention_dropout=0.0, seq_classif_dropout=0.0
     )
     text = " ".join(" ".join(pydoc_data.topics.topics.values()).split())
-    samples = [
+    samples: list[dict[str, Any]] = [
         dict(
-            tokenizer(each, truncation=True, max_length=64),
+            tokenizer(each, truncation=True, max_length=256),
             label=int("class" in each or "object" in each),
         )
-        for each in text.split(". ")[: 16 * STEPS + 50]
+        for each in text.split(". ")[: 8 * STEPS + 45]
     ]
     collator = transformers.DataCollatorWithPadding(tokenizer)
     groups = [
@@ -99,7 +108,13 @@ def distilbert() -> Script:
 
     return dict(
         module=model,
-        dataset=DataLoader(samples[50:], 16, shuffle=True, collate_fn=collator),
+        dataset=DataLoader(
+            samples[50:],
+            batch_sampler=grouped(
+                [len(x["input_ids"]) for x in samples[50:]], 16
+            ),
+            collate_fn=collator,
+        ),
         eval_data=DataLoader(samples[:50], 32, collate_fn=collator),
         step=lambda model, batch: model(**batch.to(model.device)),
         optimizer=[optimizer],
@@ -108,6 +123,99 @@ def distilbert() -> Script:
         ],
         clip_norm=1.0,
         compute_metrics=compute_metrics,
+    )
+
+
+def wav2vec2() -> Script:
+    """A wav2vec 2.0 of a third of the base size learns CTC on clips of 1 to 8 s."""
+    import transformers
+
+    dropouts = "hidden activation attention feat_proj final".split()
+    model = transformers.Wav2Vec2ForCTC(
+        transformers.Wav2Vec2Config(
+            hidden_size=512,
+            intermediate_size=2048,
+            num_hidden_layers=6,
+            num_attention_heads=8,
+            conv_dim=[256] * 7,
+            feat_extract_norm="layer",
+            do_stable_layer_norm=True,
+            ctc_loss_reduction="mean",
+            apply_spec_augment=False,
+            layerdrop=0.0,
+            **{f"{each}_dropout": 0.0 for each in dropouts},
+        )
+    )
+    model.freeze_feature_encoder()
+    lengths = torch.randint(16_000, 128_000, (2 * STEPS - 1,)).tolist()
+    clips = [
+        (torch.randn(n), torch.randint(1, 32, (n // 1600,))) for n in lengths
+    ]
+
+    def collate(samples: list[Any]) -> dict[str, torch.Tensor]:
+        waves, letters = zip(*samples, strict=True)
+        ones = [torch.ones(len(each), dtype=torch.long) for each in waves]
+        return {
+            "input_values": pad_sequence(list(waves), True),
+            "attention_mask": pad_sequence(ones, True),
+            "labels": pad_sequence(list(letters), True, -100),
+        }
+
+    return dict(
+        module=model,
+        dataset=DataLoader(
+            clips, batch_sampler=grouped(lengths, 4), collate_fn=collate
+        ),
+        step=lambda model, batch: model(**batch).loss,
+        optimizer=[
+            optim.AdamW(
+                [x for x in model.parameters() if x.requires_grad],
+                1e-4,
+                fused=True,
+            )
+        ],
+        scheduler=[],
+        clip_norm=1.0,
+    )
+
+
+def aspects() -> Script:
+    """A small U-Net denoises pictures of five aspect ratios."""
+    import diffusers
+
+    unet = diffusers.UNet2DModel(
+        block_out_channels=(32, 64),
+        layers_per_block=1,
+        down_block_types=["DownBlock2D", "AttnDownBlock2D"],
+        up_block_types=["AttnUpBlock2D", "UpBlock2D"],
+        attention_head_dim=32,
+    )
+    noising = diffusers.DDPMScheduler()
+    sizes = [(32, 32), (24, 40), (40, 24), (20, 48), (48, 20)]
+    smooth = torch.randn(STEPS // 2, 8, 3, 4, 4)
+    batches = [
+        F.interpolate(each, sizes[i % len(sizes)], mode="bilinear")
+        for i, each in enumerate(smooth)
+    ]
+
+    def add_noise(pixels: torch.Tensor) -> tuple[torch.Tensor, ...]:
+        return (
+            pixels,
+            torch.randn_like(pixels),
+            torch.randint(1000, [len(pixels)]),
+        )
+
+    def step(unet: Any, batch: list[torch.Tensor]) -> torch.Tensor:
+        pixels, noise, times = batch
+        noisy = noising.add_noise(pixels, noise, times)
+        return F.mse_loss(unet(noisy, times).sample, noise)
+
+    return dict(
+        module=unet,
+        dataset=DataLoader(batches, None, shuffle=True, collate_fn=add_noise),
+        step=step,
+        optimizer=[optim.AdamW(unet.parameters(), 3e-4, fused=True)],
+        scheduler=[],
     )
 
 
@@ -190,7 +298,10 @@ def diffusion() -> Script:
     )
 
 
-SCRIPTS = {each.__name__: each for each in (resnet, distilbert, gpt, diffusion)}
+SCRIPTS = {
+    each.__name__: each
+    for each in (resnet, distilbert, wav2vec2, aspects, gpt, diffusion)
+}
 
 
 def loop(
