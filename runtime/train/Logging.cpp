@@ -227,6 +227,17 @@ std::string Logging::onFault(const Fault &fault, const Replay &) {
   return "";
 }
 
+/// Returns the sizes of the largest input in a whole step.
+static Dims shapeOfStep(const Program &program) {
+  Dims largest;
+  for (const Input &input : program.inputs)
+    if (largest.empty() || elementsOf(input.tensor.dims) > elementsOf(largest))
+      largest = input.tensor.dims;
+  if (!largest.empty())
+    largest[0] = program.globalBatch;
+  return largest;
+}
+
 void Logging::onTrainEnd() {
   run.progress->finish();
   if (run.signal && run.isLoggingRank() &&
@@ -261,11 +272,14 @@ void Logging::onTrainEnd() {
   closing.steps = state.step - plan->first;
   std::string byEntry;
   for (std::size_t entry = 0; entry < steps.size(); ++entry) {
-    closing.samples += steps[entry] * run.job.entries[entry].globalBatch;
-    byEntry += (entry > 0 ? ", " : "") + std::to_string(steps[entry]);
+    const Program &own = run.job.entries[entry];
+    closing.samples += steps[entry] * own.globalBatch;
+    if (run.job.training.order && steps[entry] > 0)
+      byEntry += (byEntry.empty() ? "" : ", ") + std::to_string(steps[entry]) +
+                 " of " + toString(shapeOfStep(own));
   }
-  if (run.job.training.order && run.isLoggingRank())
-    std::printf("steps by entry      %s\n", byEntry.c_str());
+  if (!byEntry.empty() && run.isLoggingRank())
+    std::printf("steps by shape      %s\n", byEntry.c_str());
   closing.lowestUtilisation = 2;
   if (run.job.training.dataset)
     closing.dataAdvice = "; try more --workers, or cache what all epochs share";

@@ -114,7 +114,7 @@ def test_lengths_get_buckets(capsys):
     result = expect_loop(module, loader, tag, step=tag, eval_data=loader)
     said = capsys.readouterr().out
     assert "shapes    [2, 4], [2, 16]" in said and "padding is 0%" in said
-    assert "steps by entry      6, 6" in said
+    assert "steps by shape      6 of [2, 16], 6 of [2, 4]" in said
     assert result["eval_loss"] == evaluated(
         module, loader, tag, lambda batch: (batch[1] >= 0).sum().item()
     )
@@ -199,12 +199,26 @@ def test_a_loss_across_samples_at_the_end_of_a_stream():
 @pytest.mark.full
 def test_a_step_that_sees_padding_keeps_each_length(capsys):
     def step(module, batch):
-        return module(batch[0]).square().mean()
+        return (module(batch[0]) - 1).square().mean()
 
-    module = Layers(a=nn.Embedding(10, 4))
+    # Padding does not change the first loss, since the head starts at zero.
+    module = Layers(a=nn.Embedding(10, 4), b=nn.Linear(4, 2, bias=False))
+    nn.init.zeros_(module.b.weight)
     loader = DataLoader(texts([2, 3, 5, 2]), 2, collate_fn=pad)
     expect_loop(module, loader, step, step=step)
     assert "so each batch keeps its shape" in capsys.readouterr().out
+
+
+@pytest.mark.full
+def test_a_decoder_reads_labels_that_are_shifted_after_padding():
+    def collate(rows):
+        labels = pad(rows)[1]
+        return F.pad(labels.clamp(min=0)[:, :-1], (1, 0)), labels
+
+    rows = [torch.full((n,), 3) for n in (2, 3, 9, 2, 4, 4)]
+    loader = DataLoader(rows, 2, collate_fn=collate)
+    module = Layers(a=nn.Embedding(10, 4))
+    expect_loop(module, loader, tag, step=tag, max_shapes=1)
 
 
 @pytest.mark.full

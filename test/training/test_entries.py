@@ -174,7 +174,9 @@ def test_images_with_batch_norm(h):
     ):
         expect_text(h.compile(f"{IMAGES} {plan}"), "proved to share the state")
         said = two_epochs(h, "--eval --eval-data held --predict y.npy")
-        expect_text(said, "steps by entry      4, 2, 2, 0")
+        expect_text(
+            said, "4 of [6, 3, 10, 8], 2 of [6, 3, 6, 8], 2 of [1, 3, 6, 8]"
+        )
         trained = expect_loop(model, batches, adam).eval()
         loss = loss_of(trained, x, labels).item()
         expect_close(metric("eval_loss"), [loss], "evaluation", 1e-3)

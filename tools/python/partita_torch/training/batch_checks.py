@@ -32,6 +32,8 @@ from .rehearsals import OVERRIDE, own_batch, own_loop, traced_step
 _TOLERANCE, _IN_16_BITS = 2e-5, 1e-2
 # A step takes so few rows unless it needs all, which keeps any model affordable.
 _ROWS = 2
+# A weight with no greater element is taken to start at zero.
+_NEARLY_ZERO = 1e-3
 
 
 class PaddingError(RehearsalError):
@@ -52,6 +54,13 @@ class _Losses:
         )
         self._shared: set[torch.Tensor] = set()
         self.tolerance = _TOLERANCE
+        self._zeros = [
+            each
+            for each in root.parameters()
+            if each.requires_grad
+            and each.numel()
+            and torch.linalg.vector_norm(each.detach(), math.inf) < _NEARLY_ZERO
+        ]
         # A copy in fp32 and the activations for its gradients might not fit.
         if 16 * sum(x.numel() for x in root.parameters()) > free_memory():
             state = named_state(root)
@@ -68,8 +77,18 @@ class _Losses:
             fields = fields | {"labels": labels}
         return fields | self._loss.labels(fields)
 
+    def _leave_zero(self) -> None:
+        """A head or gate that starts at zero hides all that lies before it."""
+        generator = torch.Generator().manual_seed(0)
+        for each in self._zeros:
+            noise = torch.rand(each.shape, generator=generator)
+            if each.ndim > 1:
+                noise = (noise - 0.5) / math.sqrt(each[0].numel())
+            each.data = (noise / 2).to(each)
+
     def _compute(self, step: Any, batch: Any, is_training: bool) -> float:
         with step.on_copies(self._shared), torch.enable_grad():
+            self._leave_zero()
             if not is_training:
                 step.root.eval()
             with fixed_draws(are_constant=True):

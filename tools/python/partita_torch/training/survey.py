@@ -162,6 +162,10 @@ def _is_padded(alone: np.ndarray, row: np.ndarray) -> bool:
     # Positions count on beyond the sample, and its other fields tell the padding.
     if row.ndim == 1 and np.array_equal(row, np.arange(len(row))):
         return True
+    # Tokens that are shifted to the right after padding reach one place further.
+    if row.ndim == 1 and row.dtype.kind == "i":
+        if len(np.unique(row[len(alone) + 1 :])) == 1:
+            return True
     for is_left in False, True:
         added = np.ones(row.shape, bool)
         box = (slice(-n, None) if is_left else slice(n) for n in alone.shape)
