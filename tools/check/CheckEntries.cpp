@@ -42,9 +42,11 @@ public:
       : leader(leader), follower(follower) {
     for (const Phase &phase : leader.phases)
       for (const Buffer &buffer : phase.buffers) {
+        const Bytes bytes = extentOf(leader, buffer);
+        if (buffer.purpose == Purpose::temporary)
+          temporaries.emplace(bytes.begin, bytes.end);
         if (!isLasting(leader, buffer))
           continue;
-        const Bytes bytes = extentOf(leader, buffer);
         std::int64_t &end = bytes.begin >= kHostArena ? hostEnd : deviceEnd;
         end = std::max(end, bytes.end);
         if (buffer.purpose == Purpose::variable)
@@ -105,6 +107,10 @@ private:
     const std::int64_t end = bytes.begin >= kHostArena ? hostEnd : deviceEnd;
     if (bytes.size() == 0 || bytes.begin >= end)
       return "";
+    // A server has temporaries between the parts of its state.
+    if (buffer.purpose == Purpose::temporary &&
+        temporaries.count({bytes.begin, bytes.end}) > 0)
+      return "";
     if (!isLasting(follower, buffer))
       return "overwrites the state at " + follower.describe(bytes);
     if (auto twin = variables.find(buffer.name);
@@ -126,7 +132,7 @@ private:
 
   const RankClass &leader, &follower;
   std::map<std::string, const Buffer *> variables;
-  std::set<std::pair<std::int64_t, std::int64_t>> lasting;
+  std::set<std::pair<std::int64_t, std::int64_t>> lasting, temporaries;
   /// The leader's state ends here in the two arenas.
   std::int64_t deviceEnd = 0, hostEnd = kHostArena;
 };
