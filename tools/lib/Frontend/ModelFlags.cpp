@@ -26,8 +26,10 @@ namespace {
 std::string addDim(StringRef given, nn::ImportOptions &options,
                    DimLists &lists) {
   auto [name, text] = given.rsplit('=');
+  SmallVector<StringRef> words;
+  text.split(words, ',');
   std::vector<int64_t> sizes;
-  for (StringRef size : llvm::split(text, ','))
+  for (StringRef size : words)
     if (name.empty() || size.getAsInteger(10, sizes.emplace_back()) ||
         sizes.back() < 0)
       return "NAME=N with a size N, for example batch=64";
