@@ -91,7 +91,7 @@ def expect_unbroken(steps):
 def one_job_beside_strangers():
     with Pods() as pods:
         flags = *FOREVER, "--checkpoint-every", 20
-        first = pods.copy(0, [0, 1], *flags)
+        first = pods.copy(0, [0, 1], *flags, "--host-timeout", 120)
         first.until(lambda: pods.ports(0))
         stranger = subprocess.Popen(
             ["ip", "netns", "exec", pods.name(2), sys.executable, "-c"]
@@ -103,14 +103,15 @@ def one_job_beside_strangers():
         foreign = pods.copy(
             1, [0, 2], *flags, "--host-timeout", 2, PARTITA_JOB_KEY="other"
         )
-        second = pods.copy(1, [0, 1], *flags)
+        # The port closes once the job is complete.
+        foreign.ends(1, "has another PARTITA_JOB_KEY")
+        second = pods.copy(1, [0, 1], *flags, "--host-timeout", 120)
         advances(first)
         assert not pods.ports(0)
         stranger.communicate()
         second.process.terminate()
         assert "restart" not in first.ends(143, "2 ranks as processes")
         assert "compiling" not in second.ends(143)
-        foreign.ends(1, "has another PARTITA_JOB_KEY")
         assert metric("step")[-1] == checkpoint()
         assert hosts_of_ranks() == ["bench-host1", "bench-host2"]
         pods.await_idle(0, 1)
