@@ -26,7 +26,7 @@ namespace {
 std::string addDim(StringRef given, nn::ImportOptions &options,
                    DimLists &lists) {
   auto [name, text] = given.rsplit('=');
-  SmallVector<StringRef> words;
+  llvm::SmallVector<StringRef> words;
   text.split(words, ',');
   std::vector<int64_t> sizes;
   for (StringRef size : words)
