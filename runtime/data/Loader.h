@@ -189,7 +189,7 @@ private:
   std::condition_variable changed;
   std::int64_t ready = 0;
   std::int64_t taken = 0;
-  /// Of what has been taken, so much lies in the inputs of a device.
+  /// This counts the taken batches or steps that were handed to the device.
   std::int64_t delivered = 0;
   /// These are the tallies of the latest steps that were counted.
   std::map<std::int64_t, LabelTally> tallies;

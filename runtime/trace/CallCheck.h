@@ -73,7 +73,8 @@ private:
   const int workers;
   const std::unique_ptr<Stream> stream;
   const Expected *expected;
-  /// By entry, phase and step of the period, for as far as these have begun.
+  /// These are the expected calls of each entry, phase and step of the period.
+  /// A list is made when it is first needed.
   std::map<std::tuple<const Expected *, std::string, std::int64_t>,
            std::vector<ExpectedCall>>
       lists;

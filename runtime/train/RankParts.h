@@ -44,7 +44,7 @@ struct Rank::Parts {
   /// this rank alone.
   std::vector<Communicator *> peers = {};
   Communicator *resting = nullptr;
-  /// With stages, each entry has one of these.
+  /// In a pipeline, each entry has its own pipe between the stages.
   std::vector<Pipe *> pipes = {};
 
   /// The entries of a program share their groups: the nth that one asks for
