@@ -34,9 +34,11 @@ set(sources
   LayerNorm.cpp
   LinearAttention.cpp
   LinearCrossEntropy.cpp
+  LongConv.cpp
   Lrn.cpp
   Matmul.cpp
   MaxPool.cpp
+  MergedGroups.cpp
   Movement.cpp
   NarrowConv.cpp
   Normalize.cpp

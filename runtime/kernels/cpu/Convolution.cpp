@@ -110,6 +110,7 @@ private:
   // Each gives null where it cannot do the pass, or is not the best way.
   ProductPtr asMatmul() const;
   ProductPtr byNarrowConv() const;
+  ProductPtr byMergingGroups() const;
   ProductPtr byOneDnn() const;
 
   std::optional<OneDnnPrimitive> primitiveIn(Layout layout) const;
@@ -314,6 +315,15 @@ ProductPtr Problem::byNarrowConv() const {
   return std::make_unique<LoopConv>(sizes, pass, std::move(narrow));
 }
 
+ProductPtr Problem::byMergingGroups() const {
+  ConvSizes wide = sizes;
+  wide.groups /= groupsToMerge(sizes);
+  if (wide.groups == sizes.groups || crops())
+    return nullptr;
+  return withMergedGroups(sizes, pass,
+                          Problem(wide, pass, hasBias, types).prepare());
+}
+
 ProductPtr Problem::prepare() const {
   bool areFloats = types.factors == DType::f32;
   ProductPtr product;
@@ -325,6 +335,10 @@ ProductPtr Problem::prepare() const {
     if (!product && areFloats)
       product =
           sizes.channelsLast ? prepareWinograd(sizes, pass) : byNarrowConv();
+    if (!product && areFloats && sizes.channelsLast)
+      product = prepareLongConv(sizes, pass);
+    if (!product && areFloats && sizes.channelsLast)
+      product = byMergingGroups();
     if (!product)
       product = byOneDnn();
   }

@@ -25,7 +25,7 @@ namespace {
 
 /// Outputs of a tile. It divides the widths of networks for 224x224 images.
 constexpr int kTile = 7;
-constexpr int kMostRows = 16, kMostColumns = 2 * (kTile - 1) + 5;
+constexpr int kMostRows = 16, kMostColumns = 2 * (kTile - 1) + 9;
 
 /// What one tile works on.
 struct Tile {
@@ -87,7 +87,7 @@ void convolveTile(const Tile &tile, const Strip &strip) {
       const float *filter =
           strip.filters + v * strip.filterSize + tile.taps[row];
       Vector weights[kWidth];
-#pragma GCC unroll 8
+#pragma GCC unroll 16
       for (int k = 0; k < kWidth; ++k)
         weights[k] = load(filter + k * kLanes);
 #pragma GCC unroll 32
@@ -127,7 +127,7 @@ void correlateTile(const Tile &tile, const Strip &strip) {
     for (int row = 0; row < tile.rows; ++row) {
       float *filter = strip.filters + v * strip.filterSize + tile.taps[row];
       Vector sums[kWidth];
-#pragma GCC unroll 8
+#pragma GCC unroll 16
       for (int k = 0; k < kWidth; ++k)
         sums[k] = load(filter + k * kLanes);
 #pragma GCC unroll 32
@@ -139,7 +139,7 @@ void correlateTile(const Tile &tile, const Strip &strip) {
           if (int k = j - i * kStride; k >= 0 && k < kWidth)
             sums[k] += cell * dy[i];
       }
-#pragma GCC unroll 8
+#pragma GCC unroll 16
       for (int k = 0; k < kWidth; ++k)
         store(filter + k * kLanes, sums[k]);
     }
@@ -163,7 +163,8 @@ TileKernel kernelFor(ConvPass pass, std::int64_t width, std::int64_t stride) {
   for (const Entry &entry :
        {PARTITA_ENTRY(1, 1), PARTITA_ENTRY(2, 1), PARTITA_ENTRY(3, 1),
         PARTITA_ENTRY(4, 1), PARTITA_ENTRY(5, 1), PARTITA_ENTRY(7, 1),
-        PARTITA_ENTRY(3, 2), PARTITA_ENTRY(5, 2)})
+        PARTITA_ENTRY(9, 1), PARTITA_ENTRY(11, 1), PARTITA_ENTRY(3, 2),
+        PARTITA_ENTRY(5, 2), PARTITA_ENTRY(7, 2), PARTITA_ENTRY(9, 2)})
 #undef PARTITA_ENTRY
     if (entry.width == width && entry.stride == stride)
       return pass == ConvPass::filterGrad ? entry.correlate : entry.convolve;

@@ -117,9 +117,14 @@ ProductPtr kernels::preparePatchGrad(const ConvSizes &sizes) {
     image.padHigh.push_back(0);
     return preparePatchGrad(image);
   }
-  // With few filters the copy costs more than the product.
+  // With few filters the copy costs more than the product, above all where it
+  // moves the three channels of a picture at a time.
+  const std::int64_t fewestFilters =
+      sizes.inChannels < 8                          ? 33
+      : kLanes == 8 && elementsOf(sizes.kernel) > 1 ? 16
+                                                    : 32;
   if (sizes.in.size() != 2 || sizes.groups != 1 || sizes.dilations[1] != 1 ||
-      sizes.outChannels < 32)
+      sizes.outChannels < fewestFilters)
     return nullptr;
   return std::make_unique<PatchGrad>(sizes);
 }

@@ -56,8 +56,16 @@ ProductPtr prepareDepthwise(const ConvSizes &sizes, ConvPass pass,
                             ProductTypes types);
 /// 3x3 filters of floats at stride 1.
 ProductPtr prepareWinograd(const ConvSizes &sizes, ConvPass pass);
+/// Long filters of floats over the groups of a signal, at stride 1.
+ProductPtr prepareLongConv(const ConvSizes &sizes, ConvPass pass);
 /// The filter gradient of floats as a matrix product.
 ProductPtr preparePatchGrad(const ConvSizes &sizes);
+
+/// Returns how many neighbouring groups are better computed as one.
+std::int64_t groupsToMerge(const ConvSizes &sizes);
+/// Computes a pass of floats by `wide`, which has that many times fewer groups.
+ProductPtr withMergedGroups(const ConvSizes &sizes, ConvPass pass,
+                            ProductPtr wide);
 
 } // namespace partita::kernels
 

@@ -31,11 +31,16 @@ constexpr std::int64_t kPanel = 32;
 /// Rows of a register tile, which is two vectors wide.
 constexpr int kRows = kLanes == 16 ? 8 : 6;
 
+/// Returns the columns that register tiles compute for so many channels.
+constexpr std::int64_t tiledColumns(std::int64_t channels) {
+  return piecesOf(channels, 2 * kLanes) * 2 * kLanes;
+}
+
 /// A matrix for each point: [points, panels, rows, kPanel].
 struct Matrices {
   /// The extra cache line keeps the points of a tile in different cache sets.
   static std::int64_t strideOf(std::int64_t rows, std::int64_t columns) {
-    return rows * columns + 16;
+    return rows * piecesOf(columns, kPanel) * kPanel + 16;
   }
   static std::int64_t floats(std::int64_t rows, std::int64_t columns) {
     return kPoints * strideOf(rows, columns);
@@ -54,12 +59,13 @@ struct Matrices {
   std::int64_t panelStride, pointStride;
 };
 
-/// Panels c (+)= a b over `runs` runs of `length` terms. The runs of a are
-/// `runStride` apart; with kTransposed its rows are the columns of a panel.
+/// Panels c (+)= a b in their first `columns`, over so many `terms`. The panels
+/// of a are `panelStride` apart; with kTransposed its rows are the columns of
+/// one panel.
 struct PanelProduct {
   const float *a, *b;
   float *c;
-  std::int64_t runs, runStride, length;
+  std::int64_t terms, columns, panelStride;
   bool accumulates;
 
   template <bool kTransposed, int kCount>
@@ -68,8 +74,10 @@ struct PanelProduct {
                            kTermStep = kTransposed ? kPanel : 1;
     Vector sums[kCount][2] = {};
     const float *right = b + column;
-    for (std::int64_t run = 0; run < runs; ++run) {
-      const float *left = a + run * runStride + row * kRowStep;
+    const std::int64_t most = kTransposed ? terms : kPanel;
+    for (std::int64_t run = 0; run * most < terms; ++run) {
+      const float *left = a + run * panelStride + row * kRowStep;
+      const std::int64_t length = std::min(most, terms - run * most);
       for (std::int64_t k = 0; k < length;
            ++k, left += kTermStep, right += kPanel) {
         Vector low = load(right), high = load(right + kLanes);
@@ -94,17 +102,23 @@ struct PanelProduct {
     // Two tiles of four rows are faster than one of six and one of two.
     for (; row + kCount <= rows && !(kCount == 6 && rows - row == 8);
          row += kCount)
-      for (std::int64_t column = 0; column < kPanel; column += 2 * kLanes)
+      for (std::int64_t column = 0; column < columns; column += 2 * kLanes)
         tile<kTransposed, kCount>(row, column);
     if constexpr (kCount > 1)
       run<kTransposed, (kCount > 4 ? 4 : kCount / 2)>(rows, row);
   }
 };
 
-/// Images [n, height, width, channels], of which tile (i, j) begins at cell
-/// (4 i - top, 4 j - left).
+/// One group's `channels` of images [n, height, width, pitch]. Tile (i, j)
+/// begins at cell (4 i - top, 4 j - left).
 struct Images {
-  std::int64_t height, width, channels, top, left;
+  std::int64_t height, width, channels, pitch, top, left;
+
+  std::int64_t panels() const { return piecesOf(channels, kPanel); }
+  /// Returns the channels of the panel that begins at `first`.
+  std::int64_t panelWidth(std::int64_t first) const {
+    return std::min(kPanel, channels - first);
+  }
 };
 
 /// The nine weights of kLanes filters that lie `apart`, a vector per tap.
@@ -122,17 +136,27 @@ void loadFilters(const float *w, std::int64_t apart, Vector (&taps)[9]) {
     taps[8][i] = w[i * apart + 8];
 }
 
-/// The way back, for neighbouring filters.
-void storeFilters(float *w, const Vector (&taps)[9]) {
+/// Does the same for fewer filters, and leaves the other lanes as they are.
+void loadFilters(const float *w, std::int64_t apart, Vector (&taps)[9],
+                 std::int64_t count) {
+  if (count >= kLanes)
+    return loadFilters(w, apart, taps);
+  for (std::int64_t i = 0; i < count; ++i)
+    for (int tap = 0; tap < 9; ++tap)
+      taps[tap][i] = w[i * apart + tap];
+}
+
+/// The way back, for so many neighbouring `filters`.
+void storeFilters(float *w, const Vector (&taps)[9], std::int64_t filters) {
   for (std::int64_t first = 0; first < 8; first += kLanes) {
     std::int64_t count = std::min<std::int64_t>(kLanes, 9);
     Vector lanes[kLanes] = {};
     std::copy_n(taps + first, count, lanes);
     transposeLanes(lanes);
-    for (std::int64_t i = 0; i < kLanes; ++i)
+    for (std::int64_t i = 0; i < filters; ++i)
       store(w + i * 9 + first, lanes[i], count);
   }
-  for (std::int64_t i = 0; kLanes < 9 && i < kLanes; ++i)
+  for (std::int64_t i = 0; kLanes < 9 && i < filters; ++i)
     w[i * 9 + 8] = taps[8][i];
 }
 
@@ -141,10 +165,15 @@ void storeFilters(float *w, const Vector (&taps)[9]) {
 class Tiled : public Product {
 protected:
   Tiled(const ConvSizes &sizes, bool isMirrored)
-      : from{sizes.in[0], sizes.in[1], sizes.inChannels, sizes.padLow[0],
-             sizes.padLow[1]},
-        to{sizes.out()[0], sizes.out()[1], sizes.outChannels, 0, 0},
-        zeros(std::max(from.channels, to.channels)) {
+      : from{sizes.in[0],      sizes.in[1],     sizes.inChannels / sizes.groups,
+             sizes.inChannels, sizes.padLow[0], sizes.padLow[1]},
+        to{sizes.out()[0],
+           sizes.out()[1],
+           sizes.outChannels / sizes.groups,
+           sizes.outChannels,
+           0,
+           0},
+        groups(sizes.groups), zeros(std::max(from.channels, to.channels)) {
     if (isMirrored) {
       std::swap(from, to);
       from.top = 2 - std::exchange(to.top, 0);
@@ -162,12 +191,12 @@ protected:
     std::int64_t top = tile / across % down * 4 - images.top,
                  left = tile % across * 4 - images.left;
     T *sample = data + tile / (across * down) * images.height * images.width *
-                           images.channels;
+                           images.pitch;
     for (std::int64_t h = top; h < top + kSize; ++h)
       for (std::int64_t w = left; w < left + kSize; ++w)
         cells[h - top][w - left] =
             h >= 0 && h < images.height && w >= 0 && w < images.width
-                ? sample + (h * images.width + w) * images.channels
+                ? sample + (h * images.width + w) * images.pitch
                 : outside;
   }
 
@@ -177,23 +206,32 @@ protected:
                  Matrices matrices, std::int64_t row) const {
     const float *cells[kSize][kSize];
     findCells(images, data, tile, zeros.data(), cells);
-    for (std::int64_t c = 0; c < images.channels; c += kLanes) {
+    forEachVector(images.channels, [&](std::int64_t c, auto lanes) {
       float *first = matrices.at(0, row, c);
       transformTile<kSize, 6, kLine>(
           [&](int i, int j) {
             // For the next tile.
             if (j >= kSize - 4)
-              __builtin_prefetch(cells[i][j] + c + 4 * images.channels);
-            return load(cells[i][j] + c);
+              __builtin_prefetch(cells[i][j] + c + 4 * images.pitch);
+            return load(cells[i][j] + c, lanes);
           },
           [&](int i, int j, Vector v) {
             store(first + (i * 6 + j) * matrices.pointStride, v);
           });
-    }
+    });
+    // What the workspace holds there might be denormal, which is slow.
+    if (const std::int64_t last = tiledColumns(images.channels) - kLanes;
+        last >= images.channels)
+      for (std::int64_t point = 0; point < kPoints; ++point)
+        store(matrices.at(point, row, last), Vector{});
+  }
+
+  std::int64_t weightsOfGroup() const {
+    return 9 * from.channels * to.channels;
   }
 
   Images from, to;
-  std::int64_t down, across, tiles;
+  std::int64_t groups, down, across, tiles;
   std::vector<float> zeros;
 };
 
@@ -210,7 +248,13 @@ public:
                                      : 24) {}
 
   void run(const void *x, const void *w, const float *bias,
-           void *y) const override;
+           void *y) const override {
+    for (std::int64_t group = 0; group < groups; ++group)
+      runGroup(static_cast<const float *>(x) + group * from.channels,
+               static_cast<const float *>(w) + group * weightsOfGroup(),
+               bias ? bias + group * to.channels : nullptr,
+               static_cast<float *>(y) + group * to.channels);
+  }
   std::size_t bytes() const override {
     return (sharedFloats() + maxThreads() * ownFloats()) * sizeof(float);
   }
@@ -223,7 +267,7 @@ private:
     return Matrices::floats(from.channels, kPanel);
   }
   std::int64_t sharedFloats() const {
-    return sharesFilters ? to.channels / kPanel * filterFloats()
+    return sharesFilters ? to.panels() * filterFloats()
                          : Matrices::floats(tiles, from.channels);
   }
   std::int64_t ownFloats() const {
@@ -232,13 +276,16 @@ private:
                           : Matrices::floats(kFilterRows, kPanel));
   }
 
+  void runGroup(const float *x, const float *w, const float *bias,
+                float *y) const;
   /// The filters from `count` inputs to a panel of outputs; `in` and `out` are
   /// the first of these channels.
   void transformFilters(const float *w, std::int64_t in, std::int64_t count,
                         std::int64_t out, Matrices filters) const;
   /// Adds the terms of those inputs to `rows` rows of sums.
-  static void multiply(Matrices inputs, std::int64_t in, std::int64_t count,
-                       Matrices filters, Matrices sums, std::int64_t rows);
+  void multiply(Matrices inputs, std::int64_t in, std::int64_t count,
+                std::int64_t out, Matrices filters, Matrices sums,
+                std::int64_t rows) const;
   /// A panel of outputs of `count` tiles from `tile` on.
   void finish(Matrices sums, std::int64_t tile, std::int64_t count,
               std::int64_t channel, const float *bias, float *y) const;
@@ -253,11 +300,15 @@ class TiledFilterGrad final : public Tiled {
 public:
   explicit TiledFilterGrad(const ConvSizes &sizes)
       : Tiled(sizes, /*isMirrored=*/false), chunks(piecesOf(tiles, 128)),
-        chunk(piecesOf(tiles, chunks)),
-        blocks(from.channels / kPanel * (to.channels / kPanel)) {}
+        chunk(piecesOf(tiles, chunks)), blocks(from.panels() * to.panels()) {}
 
-  void run(const void *x, const void *dy, const float *bias,
-           void *dw) const override;
+  void run(const void *x, const void *dy, const float * /*bias*/,
+           void *dw) const override {
+    for (std::int64_t group = 0; group < groups; ++group)
+      runGroup(static_cast<const float *>(x) + group * from.channels,
+               static_cast<const float *>(dy) + group * to.channels,
+               static_cast<float *>(dw) + group * weightsOfGroup());
+  }
   std::size_t bytes() const override {
     // Sums outlast their task only if there are several chunks.
     return (Matrices::floats(chunk, from.channels) +
@@ -268,6 +319,7 @@ public:
   }
 
 private:
+  void runGroup(const float *x, const float *dy, float *dw) const;
   /// The block of dw that begins at these channels.
   void finish(Matrices sums, std::int64_t out, std::int64_t in,
               float *dw) const;
@@ -283,12 +335,13 @@ void TiledConv::transformFilters(const float *w, std::int64_t in,
   std::int64_t apart = isMirrored ? 9 : from.channels * 9;
   std::int64_t next = isMirrored ? to.channels * 9 : 9;
   for (std::int64_t k = 0; k < count; ++k)
-    for (std::int64_t c = 0; c < kPanel; c += kLanes) {
+    for (std::int64_t c = 0; c < tiledColumns(to.panelWidth(out));
+         c += kLanes) {
       Vector taps[9] = {};
       const float *filter = w + (out + c) * apart + (in + k) * next;
       for (std::int64_t i = 0; i < kLanes; ++i)
         __builtin_prefetch(filter + i * apart + 4 * next);
-      loadFilters(filter, apart, taps);
+      loadFilters(filter, apart, taps, to.channels - out - c);
       float *first = filters.at(0, k, c);
       transformTile<3, 6, ofFilter>(
           [&](int i, int j) {
@@ -301,14 +354,15 @@ void TiledConv::transformFilters(const float *w, std::int64_t in,
 }
 
 void TiledConv::multiply(Matrices inputs, std::int64_t in, std::int64_t count,
-                         Matrices filters, Matrices sums, std::int64_t rows) {
+                         std::int64_t out, Matrices filters, Matrices sums,
+                         std::int64_t rows) const {
   for (std::int64_t point = 0; point < kPoints; ++point)
     PanelProduct{inputs.at(point, 0, in),
                  filters.at(point, 0, 0),
                  sums.at(point, 0, 0),
-                 count / kPanel,
+                 count,
+                 to.panelWidth(out),
                  inputs.panelStride,
-                 kPanel,
                  in > 0}
         .run<false>(rows);
 }
@@ -320,26 +374,23 @@ void TiledConv::finish(Matrices sums, std::int64_t tile, std::int64_t count,
   for (std::int64_t t = 0; t < count; ++t) {
     float *cells[4][4];
     findCells(to, y + channel, tile + t, nowhere, cells);
-    for (std::int64_t c = 0; c < kPanel; c += kLanes) {
+    forEachVector(to.panelWidth(channel), [&](std::int64_t c, auto lanes) {
       const float *first = sums.at(0, t, c);
-      Vector shift = bias ? load(bias + channel + c) : Vector{};
+      Vector shift = bias ? load(bias + channel + c, lanes) : Vector{};
       transformTile<6, 4, toOutputs>(
           [&](int i, int j) {
             return load(first + (i * 6 + j) * sums.pointStride);
           },
           [&](int i, int j, Vector v) {
-            __builtin_prefetch(cells[i][j] + c + 4 * to.channels, 1);
-            store(cells[i][j] + c, v + shift);
+            __builtin_prefetch(cells[i][j] + c + 4 * to.pitch, 1);
+            store(cells[i][j] + c, v + shift, lanes);
           });
-    }
+    });
   }
 }
 
-void TiledConv::run(const void *first, const void *second, const float *bias,
-                    void *result) const {
-  auto *x = static_cast<const float *>(first);
-  auto *w = static_cast<const float *>(second);
-  auto *y = static_cast<float *>(result);
+void TiledConv::runGroup(const float *x, const float *w, const float *bias,
+                         float *y) const {
   auto *shared = static_cast<float *>(kernels::workspace(bytes()));
   auto sumsOf = [&](int thread) {
     return Matrices(shared + sharedFloats() + thread * ownFloats(), chunk,
@@ -348,8 +399,7 @@ void TiledConv::run(const void *first, const void *second, const float *bias,
   auto restOf = [&](int thread) {
     return sumsOf(thread).data + Matrices::floats(chunk, kPanel);
   };
-  std::int64_t panels = to.channels / kPanel,
-               tileFloats = kPoints * from.channels;
+  std::int64_t panels = to.panels(), tileFloats = kPoints * from.channels;
   if (sharesFilters) {
     auto filtersOf = [&](std::int64_t panel) {
       return Matrices(shared + panel * filterFloats(), from.channels, kPanel);
@@ -368,8 +418,8 @@ void TiledConv::run(const void *first, const void *second, const float *bias,
                     for (std::int64_t i = 0; i < count; ++i)
                       transform<6, ofInputs>(from, x, tile + i, inputs, i);
                     for (std::int64_t panel = 0; panel < panels; ++panel) {
-                      multiply(inputs, 0, from.channels, filtersOf(panel),
-                               sumsOf(thread), count);
+                      multiply(inputs, 0, from.channels, panel * kPanel,
+                               filtersOf(panel), sumsOf(thread), count);
                       finish(sumsOf(thread), tile, count, panel * kPanel, bias,
                              y);
                     }
@@ -391,7 +441,8 @@ void TiledConv::run(const void *first, const void *second, const float *bias,
           for (std::int64_t in = 0; in < from.channels; in += kFilterRows) {
             std::int64_t count = std::min(kFilterRows, from.channels - in);
             transformFilters(w, in, count, panel * kPanel, filters);
-            multiply(inputs, in, count, filters, sumsOf(thread), tiles);
+            multiply(inputs, in, count, panel * kPanel, filters, sumsOf(thread),
+                     tiles);
           }
           finish(sumsOf(thread), 0, tiles, panel * kPanel, bias, y);
         }
@@ -400,8 +451,8 @@ void TiledConv::run(const void *first, const void *second, const float *bias,
 
 void TiledFilterGrad::finish(Matrices sums, std::int64_t out, std::int64_t in,
                              float *dw) const {
-  for (std::int64_t row = 0; row < kPanel; ++row)
-    for (std::int64_t c = 0; c < kPanel; c += kLanes) {
+  for (std::int64_t row = 0; row < to.panelWidth(out); ++row)
+    forEachVector(from.panelWidth(in), [&](std::int64_t c, auto lanes) {
       const float *first = sums.at(0, row, c);
       Vector taps[9];
       transformTile<6, 3, toFilter>(
@@ -409,12 +460,13 @@ void TiledFilterGrad::finish(Matrices sums, std::int64_t out, std::int64_t in,
             return load(first + (i * 6 + j) * sums.pointStride);
           },
           [&](int i, int j, Vector v) { taps[3 * i + j] = v; });
-      storeFilters(dw + ((out + row) * from.channels + in + c) * 9, taps);
-    }
+      storeFilters(dw + ((out + row) * from.channels + in + c) * 9, taps,
+                   lanes);
+    });
 }
 
-void TiledFilterGrad::run(const void *x, const void *dy, const float *,
-                          void *dw) const {
+void TiledFilterGrad::runGroup(const float *x, const float *dy,
+                               float *dw) const {
   Matrices inputs(static_cast<float *>(kernels::workspace(bytes())), chunk,
                   from.channels);
   Matrices outputs(inputs.data + Matrices::floats(chunk, from.channels), chunk,
@@ -426,17 +478,15 @@ void TiledFilterGrad::run(const void *x, const void *dy, const float *,
     parallelFor(count, kPoints * from.channels,
                 [&](std::int64_t begin, std::int64_t end, int) {
                   for (std::int64_t i = begin; i < end; ++i) {
-                    transform<6, ofInputs>(from, static_cast<const float *>(x),
-                                           tile + i, inputs, i);
-                    transform<4, ofOutputs>(to, static_cast<const float *>(dy),
-                                            tile + i, outputs, i);
+                    transform<6, ofInputs>(from, x, tile + i, inputs, i);
+                    transform<4, ofOutputs>(to, dy, tile + i, outputs, i);
                   }
                 });
     parallelFor(blocks, blockFloats,
                 [&](std::int64_t begin, std::int64_t end, int thread) {
                   for (std::int64_t block = begin; block < end; ++block) {
-                    std::int64_t in = block * kPanel % from.channels;
-                    std::int64_t out = block * kPanel / from.channels * kPanel;
+                    std::int64_t in = block % from.panels() * kPanel;
+                    std::int64_t out = block / from.panels() * kPanel;
                     Matrices sums(space + (chunks > 1 ? block : thread) *
                                               blockFloats,
                                   kPanel, kPanel);
@@ -444,13 +494,13 @@ void TiledFilterGrad::run(const void *x, const void *dy, const float *,
                       PanelProduct{outputs.at(point, 0, out),
                                    inputs.at(point, 0, in),
                                    sums.at(point, 0, 0),
-                                   1,
-                                   0,
                                    count,
+                                   from.panelWidth(in),
+                                   0,
                                    tile > 0}
-                          .run<true>(kPanel);
+                          .run<true>(to.panelWidth(out));
                     if (tile + count == tiles)
-                      finish(sums, out, in, static_cast<float *>(dw));
+                      finish(sums, out, in, dw);
                   }
                 });
   }
@@ -458,11 +508,14 @@ void TiledFilterGrad::run(const void *x, const void *dy, const float *,
 
 ProductPtr kernels::prepareWinograd(const ConvSizes &sizes, ConvPass pass) {
   const Dims ones = {1, 1};
+  const std::int64_t inputs = sizes.inChannels / sizes.groups,
+                     outputs = sizes.outChannels / sizes.groups;
   // Without wide vectors oneDNN, which picks its own at run time, is faster.
   if (kLanes < 8 || sizes.kernel != Dims{3, 3} || sizes.strides != ones ||
-      sizes.dilations != ones || sizes.groups != 1 ||
-      sizes.inChannels % kPanel != 0 || sizes.outChannels % kPanel != 0 ||
-      sizes.inChannels * sizes.outChannels < 64 * 64)
+      sizes.dilations != ones)
+    return nullptr;
+  // With few channels, the register tiles would be mostly padding.
+  if (2 * std::min(inputs, outputs) < 3 * kLanes)
     return nullptr;
   // The transform of the filters needs enough outputs to repay it, and tiles
   // that are mostly outside save nothing.

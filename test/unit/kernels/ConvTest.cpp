@@ -311,10 +311,42 @@ TEST_F(Conv, wide_3x3) {
   // More tiles than filters, in several chunks.
   check(convSizes({3, 64, 27, 26}, {64, 64, 3, 3}, {}, {}, {1, 0, 1, 2}),
         kTolerance);
+  // These channels end inside a vector, a register tile or a panel.
+  for (auto [inputs, outputs] : {std::pair(26, 37), {72, 24}, {13, 81}})
+    check(convSizes({3, inputs, 12, 15}, {outputs, inputs, 3, 3}, {}, {},
+                    {1, 1, 1, 1}),
+          kTolerance);
+  // A group must neither read nor write the channels of the next.
+  for (std::int64_t size : {8, 25})
+    check(convSizes({4, 3 * 27, size, size}, {3 * 34, 27, 3, 3}, {}, {},
+                    {1, 1, 1, 1}, 3),
+          kTolerance);
+}
+
+TEST_F(Conv, narrow_groups) {
+  constexpr double kOfWinograd = 4e-6;
+  const Dims pads = {1, 1, 1, 1};
+  check(convSizes({4, 32, 8, 8}, {32, 4, 3, 3}, {}, {}, pads, 8), kOfWinograd);
+  check(convSizes({2, 24, 9, 7}, {48, 3, 3, 3}, {2, 2}, {}, pads, 8));
+  check(convSizes({2, 16, 9, 9}, {32, 1, 7, 7}, {2, 2}, {}, pads, 16));
+  check(convSizes({2, 16, 11}, {8, 2, 1}, {}, {}, {}, 8));
+}
+
+TEST_F(Conv, long_filters_in_groups) {
+  check(convSizes({2, 4 * 33, 140}, {4 * 35, 33, 16}, {}, {}, {8, 8}, 4));
+  // The signal is shorter than a filter, or is cropped and padded beyond one.
+  check(convSizes({3, 128, 5}, {128, 32, 19}, {}, {}, {9, 9}, 4));
+  check(convSizes({1, 128, 30}, {128, 32, 17}, {}, {}, {-2, 20}, 4));
+}
+
+TEST_F(Conv, depthwise_with_wide_filters) {
+  for (auto [width, stride] : {std::pair(7, 2), {9, 1}, {9, 2}, {11, 1}})
+    check(convSizes({2, 19, 9, 33}, {19, 1, 3, width}, {stride, stride}, {},
+                    {1, 4, 1, 3}, 19));
 }
 
 TEST_F(Conv, strided_with_many_filters) {
-  check(convSizes({3, 3, 40, 44}, {32, 3, 7, 7}, {2, 2}, {}, {3, 3, 3, 3}));
+  check(convSizes({3, 3, 40, 44}, {40, 3, 7, 7}, {2, 2}, {}, {3, 3, 3, 3}));
   check(
       convSizes({3, 40, 23, 25}, {32, 40, 3, 3}, {2, 2}, {2, 1}, {1, 4, 0, 1}));
   check(convSizes({2, 8, 7, 7}, {48, 8, 1, 1}, {2, 2}));
