@@ -10,6 +10,9 @@
 // the first one of the next layer. It passes through halo exchanges too, which
 // then send their rows with channels last.
 //
+// Split attention and channel shuffles view the channels as [groups, c]. Both
+// dimensions are then last, so that such a view costs nothing.
+//
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Recomputed.h"
@@ -37,24 +40,36 @@ namespace {
 /// A volume has one more dimension while an upsampling repeats its voxels.
 constexpr size_t kMostDims = 6;
 
-/// The permutation from [n, c, spatial...] to [n, spatial..., c].
-SmallVector<int64_t> toChannelsLast(size_t rank) {
+/// Only views of images and volumes keep their groups last. With one dimension
+/// less, the transpose could not be told from that of an image.
+constexpr size_t kFewestGroupedDims = 5;
+
+/// The permutation from [n, c..., spatial...] to [n, spatial..., c...].
+SmallVector<int64_t> toChannelsLast(size_t rank, size_t channelDims) {
   auto order = llvm::to_vector(llvm::seq<int64_t>(rank));
-  std::rotate(order.begin() + 1, order.begin() + 2, order.end());
+  std::rotate(order.begin() + 1, order.begin() + 1 + int64_t(channelDims),
+              order.end());
   return order;
 }
 
-SmallVector<int64_t> toChannelsFirst(size_t rank) {
-  return invertPermutationVector(toChannelsLast(rank));
+SmallVector<int64_t> toChannelsFirst(size_t rank, size_t channelDims) {
+  return invertPermutationVector(toChannelsLast(rank, channelDims));
 }
 
-/// Whether `value` is a transpose of an image whose channels are last.
-bool wasChannelsLast(Value value) {
+/// If `value` is a transpose of an image whose channels are last, returns the
+/// number of their dimensions, and otherwise 0.
+size_t channelDimsOf(Value value) {
   auto transpose = value.getDefiningOp<TransposeOp>();
   size_t rank = shapeOf(value).size();
-  return transpose && rank > 2 && rank <= kMostDims &&
-         transpose.getPermutation().equals(toChannelsFirst(rank));
+  if (!transpose || rank <= 2 || rank > kMostDims)
+    return 0;
+  for (size_t dims = 1; dims <= (rank < kFewestGroupedDims ? 1 : 2); ++dims)
+    if (transpose.getPermutation().equals(toChannelsFirst(rank, dims)))
+      return dims;
+  return 0;
 }
+
+bool wasChannelsLast(Value value) { return channelDimsOf(value) > 0; }
 
 /// Of a convolution or one of its gradients; otherwise null.
 Value filterOf(Operation *op) {
@@ -90,7 +105,7 @@ bool reshardWantsChannelsLast(Operation *reshard, bool forGpus) {
     isConvolved = true;
   }
   return !isConvolved && !reshard->use_empty() &&
-         wasChannelsLast(reshard->getOperand(0));
+         channelDimsOf(reshard->getOperand(0)) == 1;
 }
 
 /// True if `value` comes from the forward pass, or by a few point-wise
@@ -132,7 +147,13 @@ public:
     if (llvm::none_of(op->getOperands(), wasChannelsLast) ||
         op->hasAttr(spmd::kStandsForAttr) || op->hasAttr("channels_last"))
       return;
-    rank = shapeOf(*llvm::find_if(op->getOperands(), wasChannelsLast)).size();
+    Value image = *llvm::find_if(op->getOperands(), wasChannelsLast);
+    rank = shapeOf(image).size();
+    channelDims = channelDimsOf(image);
+    // The kernels of these layers know one dimension of channels.
+    if (channelDims > 1 && isa<MaxPoolOp, MaxPoolGradOp, AvgPoolOp,
+                               AvgPoolGradOp, GroupMeanOp, GroupNormSumsOp>(op))
+      return;
     TypeSwitch<Operation *>(op)
         .Case<MaxPoolOp, MaxPoolGradOp, AvgPoolOp, AvgPoolGradOp>(
             [&](auto) { convertLayer(); })
@@ -162,14 +183,11 @@ public:
           for (NamedAttribute attr : op->getAttrDictionary())
             if (auto list = dyn_cast<DenseI64ArrayAttr>(attr.getValue()))
               op->setAttr(attr.getName(),
-                          builder.getDenseI64ArrayAttr(applyPermutation(
-                              list.asArrayRef(), toChannelsLast(rank))));
+                          builder.getDenseI64ArrayAttr(
+                              applyPermutation(list.asArrayRef(), order())));
           convert(1);
         })
-        .Case([&](TransposeOp each) {
-          each.replaceAllUsesWith(
-              transposed(each.getX(), each.getPermutation()));
-        })
+        .Case([&](TransposeOp each) { convertTranspose(each); })
         .Case([&](ReshapeOp each) { convertReshape(each); });
   }
 
@@ -188,13 +206,18 @@ public:
     };
     op->setAttr("from", permuted(reshard.getFrom()));
     op->setAttr("to", permuted(reshard.getTo()));
-    reshard.setGlobal(global.clone(
-        applyPermutation(global.getShape(), toChannelsLast(rank))));
+    reshard.setGlobal(
+        global.clone(applyPermutation(global.getShape(), order())));
     convert(1);
   }
 
 private:
-  int64_t moved(int64_t axis) const { return toChannelsFirst(rank)[axis]; }
+  SmallVector<int64_t> order() const {
+    return toChannelsLast(rank, channelDims);
+  }
+  int64_t moved(int64_t axis) const {
+    return toChannelsFirst(rank, channelDims)[axis];
+  }
 
   Value transposed(Value value, ArrayRef<int64_t> order) {
     Value result = simplify::transposed(builder, op->getLoc(), value, order);
@@ -209,18 +232,17 @@ private:
     if (shapeOf(value).empty())
       return value;
     value = simplify::withRank(builder, op->getLoc(), value, rank);
-    SmallVector<int64_t> order = toChannelsLast(rank);
     RankedTensorType type =
-        tensorType(value).clone(applyPermutation(shapeOf(value), order));
+        tensorType(value).clone(applyPermutation(shapeOf(value), order()));
     Operation *producer = value.getDefiningOp();
     if (!producer || producer->hasAttr(spmd::kStandsForAttr))
-      return transposed(value, order);
+      return transposed(value, order());
     if (auto broadcast = dyn_cast<BroadcastOp>(producer))
       return builder.create<BroadcastOp>(broadcast.getLoc(), type,
                                          channelsLast(broadcast.getX()));
     auto constant = dyn_cast<ConstantOp>(producer);
     if (!constant || !constant.getValue().isSplat())
-      return transposed(value, order);
+      return transposed(value, order());
     return builder.create<ConstantOp>(
         constant.getLoc(),
         cast<DenseElementsAttr>(constant.getValue()).resizeSplat(type));
@@ -231,7 +253,8 @@ private:
     builder.setInsertionPointAfterValue(result);
     auto back = builder.create<TransposeOp>(
         op->getLoc(), result,
-        builder.getDenseI64ArrayAttr(toChannelsFirst(shapeOf(result).size())));
+        builder.getDenseI64ArrayAttr(
+            toChannelsFirst(shapeOf(result).size(), channelDims)));
     inheritRecomputed(op, back);
     old.replaceAllUsesExcept(back, back);
   }
@@ -242,11 +265,14 @@ private:
       operand.set(channelsLast(operand.get()));
     if (!op->hasAttr("channels_last"))
       renameLoops();
-    if (!givesImage)
-      return;
+    if (givesImage)
+      convertResult();
+  }
+
+  void convertResult() {
     Value result = op->getResult(0);
     result.setType(tensorType(result).clone(applyPermutation(
-        shapeOf(result), toChannelsLast(shapeOf(result).size()))));
+        shapeOf(result), toChannelsLast(shapeOf(result).size(), channelDims))));
     transposeBack(result, result);
   }
 
@@ -263,27 +289,54 @@ private:
     auto axes = llvm::map_to_vector(reduction.getAxes(),
                                     [&](int64_t axis) { return moved(axis); });
     llvm::sort(axes);
-    bool keepsOrder = llvm::is_sorted(withoutAxes(toChannelsLast(rank), axes));
+    bool keepsOrder = llvm::is_sorted(withoutAxes(order(), axes));
     bool givesImage =
         !keepsOrder && isa<ReduceOp>(op) && !llvm::is_contained(axes, 0);
     if (!wasChannelsLast(reduction.getX()) || !(keepsOrder || givesImage))
       return;
     reduction.setAxes(axes);
-    convert(1, givesImage);
+    convert(1, /*givesImage=*/false);
+    channelDims -= llvm::count_if(
+        axes, [&](size_t axis) { return axis >= rank - channelDims; });
+    if (givesImage)
+      convertResult();
   }
 
-  /// Of one that splits or merges spatial dimensions.
+  /// A channel shuffle stays within each pixel. Other transposes join ours.
+  void convertTranspose(TransposeOp transpose) {
+    auto swapping = [&](size_t first) {
+      auto dims = llvm::to_vector(llvm::seq<int64_t>(rank));
+      std::swap(dims[first], dims[first + 1]);
+      return dims;
+    };
+    Value x = transpose.getX();
+    if (channelDims == 2 && transpose.getPermutation().equals(swapping(1)))
+      return transposeBack(transpose,
+                           transposed(channelsLast(x), swapping(rank - 2)));
+    transpose.replaceAllUsesWith(transposed(x, transpose.getPermutation()));
+  }
+
+  /// Converts one that splits or merges spatial dimensions, or the channels.
   void convertReshape(ReshapeOp reshape) {
     ArrayRef<int64_t> from = shapeOf(reshape.getX()), to = shapeOf(reshape);
     Value image = reshape.getX().getDefiningOp()->getOperand(0);
-    if (to.size() > 2 && to.size() <= kMostDims &&
-        from.take_front(2) == to.take_front(2))
-      transposeBack(reshape, builder.create<ReshapeOp>(
-                                 op->getLoc(),
-                                 reshape.getType().clone(applyPermutation(
-                                     to, toChannelsLast(to.size()))),
-                                 image));
-    else if (ShapedType::getNumElements(from.drop_front(2)) == 1)
+    ArrayRef<int64_t> spatial = from.drop_front(1 + channelDims);
+    const int64_t channels =
+        ShapedType::getNumElements(from.slice(1, channelDims));
+    const bool isImage =
+        to.size() > 2 && to.size() <= kMostDims && to[0] == from[0];
+    const bool hasGroups = isImage && to[1] != channels &&
+                           to.size() >= kFewestGroupedDims &&
+                           to.drop_front(3) == spatial;
+    channelDims = hasGroups ? 2 : 1;
+    if (hasGroups || (isImage && to[1] == channels))
+      transposeBack(reshape,
+                    builder.create<ReshapeOp>(
+                        op->getLoc(),
+                        reshape.getType().clone(applyPermutation(
+                            to, toChannelsLast(to.size(), channelDims))),
+                        image));
+    else if (ShapedType::getNumElements(spatial) == 1)
       reshape.getXMutable().set(image);
   }
 
@@ -306,7 +359,7 @@ private:
   Operation *op;
   PassBuilder builder;
   /// Of the images.
-  size_t rank = 0;
+  size_t rank = 0, channelDims = 1;
 };
 
 /// The classes that run `functions` exchange halos with each other, and must

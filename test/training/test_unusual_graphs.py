@@ -70,6 +70,31 @@ def test_extremes(h):
 
 
 @forms("cpu", full="cpu-plans cuda-plans")
+def test_groups_of_channels(h):
+    """These views keep two dimensions of channels last."""
+
+    def loss(m, x):
+        groups = m.a(x).tanh().unflatten(1, (2, 16))
+        gate = m.gate(groups.sum(1).mean((2, 3))).reshape(-1, 2, 16, 1, 1)
+        groups = m.b((groups * gate.softmax(1)).sum(1)).unflatten(1, (4, 8))
+        groups = groups - groups.mean((2, 3, 4), True) * groups.mean(2, True)
+        groups = torch.cat([groups[:, 1:], groups[:, :1].tanh()], 1)
+        stripes = groups.mean(4).square().mean() + groups.mean(0).std(1).mean()
+        shuffled = groups.transpose(1, 2).flatten(1, 2)
+        return m.c(shuffled).square().mean() + stripes
+
+    model = Model(
+        loss,
+        a=nn.Conv2d(4, 32, 3, padding=1, groups=2),
+        gate=nn.Linear(16, 32),
+        b=nn.Conv2d(16, 32, 1),
+        c=nn.Conv2d(32, 32, 3, groups=8),
+    )
+    plans = h.plans("--grid 2:domain", "--ranks 3 --recompute *", "--grid 2:model")
+    trains(h, model, {"x": normal(4, 7, 6)}, *plans)
+
+
+@forms("cpu", full="cpu-plans cuda-plans")
 def test_reshape_without_divisor(h):
     model = Model(
         lambda m, x: m.b(m.a(x).reshape(-1, 4, 6)).square().mean(),

@@ -68,3 +68,38 @@ func.func @upsampling_gradient(%x: tensor<1x16x2x2x4xf32>, %w: tensor<16x16x1x1x
   %y = nn.conv %c, %w {strides = array<i64: 1, 1, 1>, dilations = array<i64: 1, 1, 1>, pads = array<i64: 0, 0, 0, 0, 0, 0>} : tensor<1x16x2x2x2xf32>, tensor<16x16x1x1x1xf32>
   return %y : tensor<1x16x2x2x2xf32>
 }
+
+// -----
+
+// A split attention weighs and adds groups of channels.
+// CHECK-LABEL: func.func @sum_of_groups(
+// CHECK: nn.conv
+// CHECK-NOT: nn.transpose
+// CHECK: nn.mul {{.*}} tensor<2x5x4x2x16xf32>
+// CHECK-NEXT: nn.reduce sum %{{.*}} {axes = array<i64: 3>}
+// CHECK-NEXT: nn.conv
+func.func @sum_of_groups(%x: tensor<2x16x5x4xf32>, %w: tensor<32x16x1x1xf32>, %gate: tensor<2x2x16x1x1xf32>) -> tensor<2x32x5x4xf32> {
+  %a = nn.conv %x, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<2x16x5x4xf32>, tensor<32x16x1x1xf32>
+  %b = nn.reshape %a : tensor<2x32x5x4xf32> -> tensor<2x2x16x5x4xf32>
+  %c = nn.mul %b, %gate : tensor<2x2x16x5x4xf32>, tensor<2x2x16x1x1xf32>
+  %d = nn.reduce sum %c {axes = array<i64: 1>} : tensor<2x2x16x5x4xf32>
+  %y = nn.conv %d, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<2x16x5x4xf32>, tensor<32x16x1x1xf32>
+  return %y : tensor<2x32x5x4xf32>
+}
+
+// -----
+
+// CHECK-LABEL: func.func @channel_shuffle(
+// CHECK: nn.conv
+// CHECK-NEXT: nn.reshape
+// CHECK-NEXT: nn.transpose %{{.*}} {permutation = array<i64: 0, 1, 2, 4, 3>}
+// CHECK-NEXT: nn.reshape
+// CHECK-NEXT: nn.conv
+func.func @channel_shuffle(%x: tensor<2x16x5x4xf32>, %w: tensor<16x16x1x1xf32>) -> tensor<2x16x5x4xf32> {
+  %a = nn.conv %x, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<2x16x5x4xf32>, tensor<16x16x1x1xf32>
+  %b = nn.reshape %a : tensor<2x16x5x4xf32> -> tensor<2x2x8x5x4xf32>
+  %c = nn.transpose %b {permutation = array<i64: 0, 2, 1, 3, 4>} : tensor<2x2x8x5x4xf32>
+  %d = nn.reshape %c : tensor<2x8x2x5x4xf32> -> tensor<2x16x5x4xf32>
+  %y = nn.conv %d, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<2x16x5x4xf32>, tensor<16x16x1x1xf32>
+  return %y : tensor<2x16x5x4xf32>
+}
