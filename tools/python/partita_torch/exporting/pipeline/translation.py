@@ -2,10 +2,12 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Translates both modes of a traced step into one ONNX model."""
 
+import contextlib
 import dataclasses
 import json
+import logging
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import onnx_ir as ir
 import torch
@@ -104,8 +106,24 @@ def _translate_training(tracer: Tracer) -> tuple[Trace, ir.Model]:
     return trace, model
 
 
+@contextlib.contextmanager
+def _without_remarks_on_attributes() -> Iterator[None]:
+    """onnx_ir warns of an empty list in onnxscript's own code for x[i] = y."""
+    logger = logging.getLogger("onnx_ir")
+    level = logger.level
+    logger.setLevel(logging.ERROR)
+    try:
+        yield
+    finally:
+        logger.setLevel(level)
+
+
 def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
-    with explaining_translation(root, trace.program), further_decompositions():
+    with (
+        explaining_translation(root, trace.program),
+        further_decompositions(),
+        _without_remarks_on_attributes(),
+    ):
         program = torch.onnx.export(
             trace.program,
             opset_version=_OPSET,
