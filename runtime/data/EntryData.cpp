@@ -53,8 +53,9 @@ public:
   BatchShape shapeAt(std::int64_t epoch, std::int64_t place) override {
     const auto [bucket, first] = locate(epoch, place);
     const std::int64_t rows = std::min(bucket.batch(), bucket.samples - first);
-    return trains ? *bucket.entryFor(rows)
-                  : BatchShape{bucket.entries.front().entry, rows};
+    // Only evaluation has batches without an entry, and fills them up.
+    const BatchShape *exact = bucket.entryFor(rows);
+    return exact ? *exact : BatchShape{bucket.entries.front().entry, rows};
   }
 
   std::int64_t sampleAt(std::int64_t epoch, std::int64_t place,
@@ -121,7 +122,7 @@ static std::vector<Shape> shapesFor(const Entries &entries, bool forTraining) {
     });
     if (shape == shapes.end())
       shapes.push_back({entries.nameOf(entry), {entry}});
-    else if (forTraining)
+    else
       shape->entries.push_back(entry);
   }
   for (Shape &shape : shapes)

@@ -191,6 +191,14 @@ std::unique_ptr<Loader> StepRunner::makeLoader(const DataSet &data,
                      sequence.areSteps && runner.loadsWholeSteps()});
     readsAny |= part != nullptr;
   }
+  // The loader would pass over such a batch, and the rank wait for it for ever.
+  sequence.groupAt = [&data, groupAt = sequence.groupAt](std::int64_t index) {
+    BatchGroup group = groupAt(index);
+    if (group.error.empty() && !data.partFor(group.entry))
+      group.error = data.name + " has a batch for entry " +
+                    std::to_string(group.entry) + ", but none of its inputs";
+    return group;
+  };
   // A thread beside those that fill all cores gains only what a disk takes.
   // Where labels are counted, that thread does it.
   const bool readsAhead = job.overlaps || data.isOnDisk || data.order;

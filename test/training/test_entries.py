@@ -230,6 +230,18 @@ def test_a_shuffled_run_resumes_under_another_plan(h):
     expect_close(metric("loss"), losses, "losses")
 
 
+@forms("cpu", "cuda")
+def test_the_last_batch_of_an_evaluation_takes_its_entry(h):
+    model = Model(lambda m, x: m.layer(x).std(0).sum(), layer=nn.Linear(4, 3))
+    export(model, {"x": randn(2, 4)}, 2, dynamic_axes={"x": {0: "batch"}})
+    os.mkdir("data")
+    np.save("data/x.npy", x := randn(9, 4))
+    h.compile("--batch 6 --entry batch=3 --loss output:y --ranks 2")
+    h.start("--steps 0 --eval")
+    expected = (6 * model(x[:6]) + 3 * model(x[6:])) / 9
+    expect_close(metric("eval_loss"), [expected.item()], "evaluation")
+
+
 @forms("cpu")
 def test_the_checker_compares_the_state(h):
     images()

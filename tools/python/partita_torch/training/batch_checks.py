@@ -34,6 +34,12 @@ _TOLERANCE, _IN_16_BITS = 2e-5, 1e-2
 _ROWS = 2
 # A weight with no greater element is taken to start at zero.
 _NEARLY_ZERO = 1e-3
+_REDUCTIONS = (
+    "ReduceMean",
+    "ReduceSum",
+    "SoftmaxCrossEntropyLoss",
+    "NegativeLogLikelihoodLoss",
+)
 
 
 class PaddingError(RehearsalError):
@@ -195,6 +201,51 @@ def check_joining(export: Export) -> None:
             "batch norm, a sum, or a mean over unequal counts of labels",
             stacklevel=2,
         )
+
+
+def evaluates_across_samples(export: Export) -> bool:
+    """True if the loss of a data set depends on how it is cut into batches.
+
+    One sum or mean of terms that each sample has for itself does not.
+    """
+    data, recipe = export.data, export.recipe
+    outputs = {f"output:{x.name}": x for x in export.model.graph.outputs}
+    if recipe.loss_flag not in outputs:
+        return False
+    if not _is_one_reduction(outputs[recipe.loss_flag]):
+        return True
+    try:
+        losses = _Losses(export)
+        fields = data.reader(recipe.paths)(range(2))
+
+        def loss_of(*rows: int) -> float:
+            chosen = {name: x[list(rows)] for name, x in fields.items()}
+            return losses.fed(chosen, is_training=False)
+
+        a, b, both = loss_of(0), loss_of(1), loss_of(0, 1)
+        if not all(losses.differ(both, x) for x in (a + b, (a + b) / 2)):
+            return False
+        if not min(a, b) < both < max(a, b):
+            return True
+        # In a mean over tokens, a sample that comes twice weighs twice as much.
+        weight = 2 * (both - b) / (a - both)
+        return losses.differ(loss_of(0, 0, 1), (weight * a + b) / (weight + 1))
+    except Exception:
+        # A step that fails on a single sample needs the others.
+        return True
+
+
+def _is_one_reduction(value: ir.Value | None) -> bool:
+    """Only then can a program leave the filling of a batch out of its loss."""
+    source = _source(value)
+    node = source.producer() if source else None
+    if node is None:
+        return False
+    if node.op_type in ("Squeeze", "Reshape"):
+        return _is_one_reduction(node.inputs[0])
+    if node.op_type == "Div":
+        return all(map(_is_one_reduction, node.inputs))
+    return node.op_type in _REDUCTIONS
 
 
 def check_division(export: Export) -> None:

@@ -13,6 +13,7 @@ import onnx_ir as ir
 
 from ..digests import digest_of
 from ..errors import InputError
+from .batch_checks import evaluates_across_samples
 from .data_loaders import DataLoaders
 from .export import DATASETS, Export
 from .padding import MOST_SHAPES
@@ -48,6 +49,8 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
             tracer.source_of(shape)
     with data.reading():
         choice.add_evaluation(predicts and not tracer.agrees_on_outputs())
+        if choice.cuts_evaluation() and evaluates_across_samples(export):
+            choice.keep_evaluated_batches()
     for line in choice.describe():
         script.say(line)
     for shape in choice.entries[1:]:

@@ -7,11 +7,12 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import warnings
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..errors import InputError
-from ..workers.loader_rows import rows_in
+from ..workers.loader_rows import count_batches, rows_in
 from ..workers.loaders import SeededLoader
 from .batches import FieldPath, fields_in
 from .buckets import LEAST_GAIN, choose_buckets, covering, covers
@@ -51,6 +52,7 @@ class ShapeChoice:
     may_fill    A pass's last step is filled up with copies if it has no entry.
     step_sizes  No step has another number of rows.
     pads_fully  Fields are padded to their greatest length first.
+    is_exact    A batch is evaluated in an entry of its own size, if there is one.
     """
 
     def __init__(
@@ -76,6 +78,8 @@ class ShapeChoice:
         self.facts: dict[str, dict[str, Any]] = {
             key: {"varies": False} for key in data.datasets
         }
+        # These are the shapes that the batches of eval_data have once padded.
+        self._evaluated: list[Shape] = []
         self._scanned = list(self._steps_of(self._surveyed(self._survey)))
 
     def _shape_of(self, batch: Any) -> Shape:
@@ -261,6 +265,7 @@ class ShapeChoice:
         survey, padding = data.lengths.surveys[1], data.lengths.paddings[1]
         batches = self._surveyed(survey) or [self._shape_of(survey.shortest)]
         top = {path: padding[path][0] for path in self._top}
+        self._note_evaluated(survey, batches, top)
         groups = collections.defaultdict(list)
         for each in batches:
             groups[self._rigid(each)].append(each)
@@ -290,6 +295,50 @@ class ShapeChoice:
             ),
             "pads_fully": needs_one_length,
         }
+
+    def _note_evaluated(
+        self, survey: Survey, batches: list[Shape], top: Shapes
+    ) -> None:
+        loader = survey.loader
+        # The evaluation that needs a bad sample reports it.
+        with contextlib.suppress(Exception):
+            if loader.may_end_short():
+                last = loader.batch(0, count_batches(loader) - 1)
+                batches = [*batches, self._shape_of(last)]
+        for each in batches:
+            shape = dataclasses.replace(
+                each,
+                fields=each.fields | top,
+                trains=False,
+                evaluates=True,
+                is_optional=True,
+            )
+            if shape not in self._evaluated:
+                self._evaluated.append(shape)
+
+    def cuts_evaluation(self) -> bool:
+        """True if evaluation would divide or fill up batches, and need not."""
+        sizes = {x.rows for x in self.entries + self._evaluated if x.evaluates}
+        return bool(self._evaluated) and len(sizes) > 1 and self._most > 1
+
+    def keep_evaluated_batches(self) -> None:
+        """Gives each size of a batch of eval_data an entry."""
+        self.facts["eval_data"] |= {"varies": True, "is_exact": True}
+        for wanted in self._evaluated:
+            found = self._entry_for(wanted)
+            if found and found.fields == wanted.fields:
+                found.evaluates = True
+            elif len(self.entries) < self._most:
+                self.entries.append(wanted)
+            else:
+                warnings.warn(
+                    "the loss depends on which samples share a batch, but "
+                    f"{self._most} shapes do not suffice for all sizes in "
+                    f"eval_data. Batches such as {wanted} are divided or filled "
+                    "up, which changes eval_loss",
+                    stacklevel=2,
+                )
+                return
 
     def _evaluator_for(self, wanted: Shape, keeps_batches: bool) -> Shape:
         """Returns an entry for such batches, and adds it if there is none."""

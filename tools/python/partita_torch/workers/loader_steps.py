@@ -205,12 +205,13 @@ class LoaderSteps(LoaderRows):
 
     def _choose(self, parts: list[Arrays], rows: int, may_fill: bool) -> Entry:
         """Returns the entry that computes the least."""
+        is_exact = self._facts.get("is_exact", not self._evaluates)
 
         def cost(entry: Entry) -> tuple[bool, bool, int]:
             size = sum(math.prod(each.shape) for each in entry.inputs)
             computed = math.ceil(rows / entry.rows) * entry.rows
-            is_filled = computed > rows and not self._evaluates
-            return is_filled, entry.trains, computed * size
+            changes_loss = entry.rows != rows and is_exact
+            return changes_loss, entry.trains, computed * size
 
         fitting = [
             each
