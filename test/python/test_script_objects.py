@@ -329,9 +329,7 @@ def test_lightning():
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(
-    "name", ["resnet", "distilbert", "gpt", "diffusion", "wav2vec2", "aspects"]
-)
+@pytest.mark.parametrize("name", ["resnet", "gpt", "diffusion"])
 def test_usual_scripts_follow_their_loops(name):
     import scripts
 

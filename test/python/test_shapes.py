@@ -2,6 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """DataLoaders whose batches have several shapes, against a loop over them."""
 
+import contextlib
 import copy
 import json
 import random
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 import partita_torch
+import psutil
 import pytest
 import torch
 from partita_torch import InputError, SeededLoader
@@ -178,6 +180,50 @@ def test_a_budget_of_tokens(capsys):
     assert found == pytest.approx(expected[: 3 * len(loader)], rel=1e-4)
 
 
+def contrast(module, batch):
+    scores = module(batch[0]) @ batch[1].T
+    return F.cross_entropy(scores, torch.arange(len(scores)))
+
+
+def dice(module, batch):
+    found, right = module(batch[0]).sigmoid(), batch[1].sigmoid()
+    return 1 - (2 * (found * right).sum() + 1) / ((found + right).sum() + 1)
+
+
+def two_terms(module, batch):
+    found = module(batch[0])
+    return F.mse_loss(found, batch[1]) + found.abs().mean()
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        dice,
+        pytest.param(contrast, marks=pytest.mark.full),
+        pytest.param(two_terms, marks=pytest.mark.full),
+    ],
+)
+def test_a_loss_across_samples_is_evaluated_on_the_loaders_batches(step):
+    module, held_out = Layers(), DataLoader(pairs(8), 5)
+    loader = DataLoader(pairs(7), 4)
+    result = expect_loop(
+        module, loader, step, step=step, eval_data=held_out, ranks=2
+    )
+    assert result["eval_loss"] == evaluated(module, held_out, step)
+
+
+@pytest.mark.full
+def test_a_mean_over_tokens_needs_no_entry_for_evaluation(capsys):
+    module, rows = Layers(a=nn.Embedding(10, 4)), texts([2, 5, 3, 5, 4])
+    held_out = DataLoader(rows, 3, collate_fn=pad)
+    loader = DataLoader(rows[:4], 2, collate_fn=pad)
+    result = expect_loop(module, loader, tag, step=tag, eval_data=held_out)
+    assert "for evaluation" not in capsys.readouterr().out
+    assert result["eval_loss"] == evaluated(
+        module, held_out, tag, lambda batch: (batch[1] >= 0).sum().item()
+    )
+
+
 @pytest.mark.full
 def test_a_loss_across_samples_at_the_end_of_a_stream():
     class Stream(IterableDataset):
@@ -185,10 +231,6 @@ def test_a_loss_across_samples_at_the_end_of_a_stream():
 
         def __iter__(self):
             return iter(self.rows)
-
-    def contrast(module, batch):
-        scores = module(batch[0]) @ batch[1].T
-        return F.cross_entropy(scores, torch.arange(len(scores)))
 
     module, loader = Layers(), DataLoader(Stream(), 4)
     _, expected = loop(module, loader, contrast, epochs=2)
@@ -263,6 +305,33 @@ def test_a_run_with_one_shape_resumes_as_it_began(capsys):
     call(resumed, loader, epochs=2, run_dir="run", **options)
     assert "filled up with copies" in capsys.readouterr().out
     expect_state(resumed, whole, tolerance=0)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["distilbert", "wav2vec2", "aspects"])
+def test_usual_scripts_follow_their_loops_through_a_kill(name):
+    import scripts
+
+    earlier = psutil.Process().children(recursive=True)
+
+    def kill(step):
+        running = psutil.Process().children(recursive=True)
+        for each in set(running) - set(earlier) if step == 9 else ():
+            with contextlib.suppress(psutil.NoSuchProcess):
+                each.kill()
+
+    def start(log, **options):
+        script = scripts.new_script(name)
+        return scripts.by_call(
+            script, ".", log, ranks=2, rehearse=False, **options
+        )
+
+    with pytest.raises(RuntimeError, match="ended with -9"):
+        start(scripts.Log(kill), checkpoint_every=3)
+    ours = start(log := scripts.Log())
+    assert "resumed" in log.getvalue()
+    theirs = scripts.by_loop(scripts.new_script(name))
+    assert scripts.largest_difference(ours, theirs) <= 2e-4
 
 
 def test_too_many_shapes_are_refused_before_compiling():

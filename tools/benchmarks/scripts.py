@@ -3,22 +3,28 @@
 """Trains each of some usual scripts by its own loop, and by one call in its place.
 
 Both get the same cores, and make their batches on them. The exit code is 1 if
-the losses or the metrics differ.
+the losses or the metrics differ. With --shapes, only the time from the call to its
+first step is measured, each time in a new process and without caches.
 """
 
 import argparse
 import contextlib
+import io
+import multiprocessing
 import os
+import re
 import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import torch
 from finetune import processor
-from usual_scripts import SCRIPTS, STEPS, loop
+from usual_scripts import SCRIPTS, STEPS, Script, loop
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 import partita_torch
@@ -46,30 +52,99 @@ def largest_difference(ours: Lines, theirs: Lines) -> float:
     )
 
 
-def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
-    """Returns the step of the loop and of the call, the rest of the call, and how
-    far their results differ."""
+class Log(io.StringIO):
+    """Keeps what a call prints, and tells `on_step` how many steps it has shown."""
+
+    def __init__(self, on_step: Callable[[int], None] | None = None) -> None:
+        super().__init__()
+        self._on_step, self._steps = on_step, 0
+
+    def write(self, text: str) -> int:
+        written = super().write(text)
+        if self._on_step and re.match(r"(epoch \S+ +)?step \d.* loss ", text):
+            self._steps += 1
+            self._on_step(self._steps)
+        return written
+
+    def positions(self) -> float:
+        """Returns how many positions the call computes for one of the loop."""
+        padding = re.search(r"padding is (\d+)%", self.getvalue())
+        return 100 / (100 - int(padding[1])) if padding else 1
+
+
+def new_script(name: str) -> Script:
     torch.manual_seed(0)
-    script = SCRIPTS[name]()
-    theirs = loop(script, partita_torch.SeededLoader(script["dataset"]))
-    torch.manual_seed(0)
-    script, began = SCRIPTS[name](), time.perf_counter()
-    with (
-        tempfile.TemporaryDirectory(dir=arguments.folder) as folder,
-        (arguments.folder / f"script-{name}.log").open("w") as log,
-        contextlib.redirect_stdout(log),
-    ):
-        ours = partita_torch.train(
+    return SCRIPTS[name]()
+
+
+def by_loop(script: Script) -> Lines:
+    return loop(script, partita_torch.SeededLoader(script["dataset"]))
+
+
+def by_call(script: Script, folder: str, log: Log, **options: Any) -> Lines:
+    with contextlib.redirect_stdout(log):
+        lines: Lines = partita_torch.train(
             **script,
+            **options,
             steps=STEPS,
-            ranks=arguments.ranks,
             seed=0,
+            log_every=1,
             run_dir=f"{folder}/run",
+            cache_dir=f"{folder}/cache",
         )["history"]
+    return lines
+
+
+def seconds_to_first_step(name: str, parent: Path, **options: Any) -> float:
+    script, times = new_script(name), [time.perf_counter()]
+
+    def stop(step: int) -> None:
+        times.append(time.perf_counter())
+        if step == 1:
+            raise KeyboardInterrupt
+
+    with (
+        tempfile.TemporaryDirectory(dir=parent) as folder,
+        contextlib.suppress(KeyboardInterrupt),
+    ):
+        by_call(script, folder, Log(stop), **options)
+    return times[1] - times[0]
+
+
+def print_first_steps(arguments: argparse.Namespace) -> None:
+    print("| script | max_shapes | first step after, s | ratio |")
+    context = multiprocessing.get_context("spawn")
+    for name in arguments.scripts:
+        times: list[float] = []
+        for most in arguments.shapes:
+            with ProcessPoolExecutor(1, context) as process:
+                call = process.submit(
+                    seconds_to_first_step,
+                    name,
+                    arguments.folder,
+                    ranks=arguments.ranks,
+                    max_shapes=most,
+                )
+                times.append(call.result())
+            ratio = times[-1] / times[0]
+            print(f"| {name} | {most} | {times[-1]:.0f} | {ratio:.2f} |")
+
+
+def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
+    """Returns the step of the loop and of the call, the call's positions, the rest
+    of its time, and how far their results differ."""
+    theirs = by_loop(new_script(name))
+    script, log, began = new_script(name), Log(), time.perf_counter()
+    with tempfile.TemporaryDirectory(dir=arguments.folder) as folder:
+        try:
+            ours = by_call(script, folder, log, ranks=arguments.ranks)
+        finally:
+            (arguments.folder / f"script-{name}.log").write_text(log.getvalue())
     rest = time.perf_counter() - began - column(ours, "seconds")[-1]
     return (
         step_seconds(theirs),
         step_seconds(ours),
+        log.positions(),
         rest,
         largest_difference(ours, theirs),
     )
@@ -81,18 +156,21 @@ def run(arguments: argparse.Namespace) -> None:
     print(
         f"{processor()}, {torch.get_num_threads()} threads against {arguments.ranks} rank(s)"
     )
+    if arguments.shapes:
+        print_first_steps(arguments)
+        return
     print(
-        "| script | loop, ms | Partita, ms | ratio | rest of the call, s | largest difference |"
+        "| script | loop, ms | Partita, ms | ratio | positions | rest of the call, s | largest difference |"
     )
     ratios, worst = [], 0.0
     for name in arguments.scripts:
         rounds = [measure(name, arguments) for _ in range(arguments.rounds)]
-        theirs, ours, rest, differences = zip(*rounds, strict=True)
+        theirs, ours, positions, rest, differences = zip(*rounds, strict=True)
         ratios.append(statistics.median(theirs) / statistics.median(ours))
         worst = max(worst, *differences)
         print(
             f"| {name} | {1e3 * statistics.median(theirs):.0f} | {1e3 * statistics.median(ours):.0f} "
-            f"| {ratios[-1]:.2f} | {max(rest):.0f} | {max(differences):.1e} |",
+            f"| {ratios[-1]:.2f} | {max(positions):.2f} | {max(rest):.0f} | {max(differences):.1e} |",
             flush=True,
         )
     print(f"geometric mean {statistics.geometric_mean(ratios):.2f}")
@@ -104,4 +182,5 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--scripts", nargs="+", choices=list(SCRIPTS), default=list(SCRIPTS))
     add("--rounds", type=int, default=2, help="default: 2")
+    add("--shapes", type=int, nargs="+", help="values of max_shapes, as 1 2 4")
     add("--ranks", type=int, default=2, help="default: 2")
