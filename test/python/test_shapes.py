@@ -279,6 +279,19 @@ def test_evaluation_has_class_numbers_where_training_mixes_them():
     assert result["eval_accuracy"] == pytest.approx(accuracy)
 
 
+@pytest.mark.parametrize(
+    "step", [None, pytest.param(classify, marks=pytest.mark.full)]
+)
+def test_a_dataset_is_evaluated_at_its_own_size_and_labels(step):
+    mixed = [(x, torch.randn(3).softmax(0)) for x, _ in images((4, 4))]
+    module, held_out = convolutions(), images((8, 10), each=5)
+    result = call(
+        module, mixed, step=step, eval_data=held_out, batch=4, ranks=2
+    )
+    loader = DataLoader(held_out, 5)
+    assert result["eval_loss"] == evaluated(module, loader, classify)
+
+
 @pytest.mark.full
 def test_a_shape_beyond_the_scan_is_compiled_when_it_comes(monkeypatch, capsys):
     monkeypatch.setattr(shapes, "MOST_SCANNED", 3)

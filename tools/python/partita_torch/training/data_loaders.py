@@ -11,7 +11,6 @@ import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-import torch
 from torch.utils.data import DataLoader, IterableDataset, default_collate
 
 from ..errors import InputError
@@ -208,10 +207,7 @@ class DataLoaders(Datasets):
         }
         with self.reading():
             fields = self._example(example(), paths, padding).padded
-        return {
-            name: fields[name][torch.arange(rows) % len(fields[name])]
-            for name in paths
-        }
+        return super().fitted(lambda: fields, paths, shapes, rows)
 
     def _find_words(self, first: Any) -> dict[FieldPath, str]:
         """The workers check all further batches for those that the step uses."""

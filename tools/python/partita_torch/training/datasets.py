@@ -19,6 +19,7 @@ from ..workers.loader_rows import Padding
 from ..workers.loading import check_map_style
 from ..workers.seeding import SeededDataset, keeping_globals
 from .batches import FieldPath, as_tensor, flattener, leaves_in
+from .survey import Shapes
 
 Paths = Mapping[str, FieldPath]
 Tensors = dict[str, torch.Tensor]
@@ -160,6 +161,18 @@ class Datasets:
         for index in range(len(seeded)):
             item = seeded[index]
             yield from item if fields.count_patches(item) else [item]
+
+    def fitted(
+        self,
+        example: Callable[[], Any],
+        paths: Paths,
+        shapes: Shapes,
+        rows: int,
+        trains: bool = True,
+    ) -> Tensors:
+        """Repeats the rows of `example`, whose fields have these shapes already."""
+        batch = example()
+        return {x: batch[x][torch.arange(rows) % len(batch[x])] for x in paths}
 
     def examples(self, paths: Paths, count: int, size: int) -> list[Example]:
         """Returns the first batches for a rehearsal, with `size` rows each."""

@@ -13,10 +13,13 @@ import onnx_ir as ir
 
 from ..digests import digest_of
 from ..errors import InputError
+from ..workers.fields import squeezed
+from ..workers.seeding import keeping_globals
 from .batch_checks import evaluates_across_samples
 from .data_loaders import DataLoaders
+from .datasets import stacked
 from .export import DATASETS, Export
-from .padding import MOST_SHAPES
+from .padding import MOST_SHAPES, size_of
 from .shapes import Shape, ShapeChoice
 
 
@@ -29,31 +32,12 @@ class Entries:
 
 def add_entries(export: Export, seed: int, first_step: int) -> Entries:
     """Prepares a launch that begins after so many steps of its run."""
-    script, data, entries = export.script, export.data, Entries()
-    if not isinstance(data, DataLoaders):
-        return entries
-    most = script.wishes.max_shapes or MOST_SHAPES
-    choice = ShapeChoice(
-        data,
-        export.used_fields(),
-        script.extent.batch // data.batch,
-        most if data.is_irregular or script.extent.keeps_rest else 1,
-    )
-    tracer = _Tracer(export, choice.entries[0])
-    with data.reading():
-        choice.add_training(seed, range(first_step, script.extent.last_step()))
-    # The traces show whether the size of a prediction depends on the length.
-    predicts = bool(script.callbacks.compute_metrics)
-    for shape in choice.entries[1:] if predicts else ():
-        with contextlib.suppress(InputError):
-            tracer.source_of(shape)
-    with data.reading():
-        choice.add_evaluation(predicts and not tracer.agrees_on_outputs())
-        if choice.cuts_evaluation() and evaluates_across_samples(export):
-            choice.keep_evaluated_batches()
-    for line in choice.describe():
-        script.say(line)
-    for shape in choice.entries[1:]:
+    entries, tracer = Entries(), _Tracer(export)
+    if isinstance(export.data, DataLoaders):
+        shapes = _shapes_of_loaders(export, tracer, seed, first_step)
+    else:
+        shapes = _shapes_of_datasets(export, tracer, seed)
+    for shape in shapes:
         try:
             source = tracer.source_of(shape)
         except InputError as error:
@@ -70,19 +54,83 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
         flag = "entry" if shape.trains else "eval_entry"
         entries.options.setdefault(flag, []).append(",".join(words + source))
     entries.files = list(export.scratch.glob("shape-*"))
+    return entries
+
+
+def _shapes_of_loaders(
+    export: Export, tracer: "_Tracer", seed: int, first_step: int
+) -> list[Shape]:
+    """Returns the further shapes, and tells the workers how to choose them."""
+    script, data = export.script, export.data
+    assert isinstance(data, DataLoaders)
+    most = script.wishes.max_shapes or MOST_SHAPES
+    choice = ShapeChoice(
+        data,
+        export.used_fields(),
+        script.extent.batch // data.batch,
+        most if data.is_irregular or script.extent.keeps_rest else 1,
+    )
+    tracer.note_leader(choice.entries[0])
+    with data.reading():
+        choice.add_training(seed, range(first_step, script.extent.last_step()))
+    # The traces show whether the size of a prediction depends on the length.
+    predicts = bool(script.callbacks.compute_metrics)
+    for shape in choice.entries[1:] if predicts else ():
+        with contextlib.suppress(InputError):
+            tracer.source_of(shape)
+    with data.reading():
+        choice.add_evaluation(predicts and not tracer.agrees_on_outputs())
+        if choice.cuts_evaluation() and evaluates_across_samples(export):
+            choice.keep_evaluated_batches()
+    for line in choice.describe():
+        script.say(line)
     with (export.scratch / DATASETS).open("ab") as stream:
         pickle.dump(choice.facts, stream)
-    return entries
+    return choice.entries[1:]
+
+
+def _shapes_of_datasets(
+    export: Export, tracer: "_Tracer", seed: int
+) -> list[Shape]:
+    """The samples of a Dataset have one shape, but eval_data may have another."""
+    data, paths = export.data, export.recipe.paths
+    if "eval_data" not in data.datasets:
+        return []
+    try:
+        with keeping_globals():
+            row = stacked([next(data.evaluated_rows(paths, seed))])
+    except Exception:
+        # The run reports a bad sample better, with its index.
+        return []
+    used, rows = export.used_fields(), export.script.extent.batch
+    trained, evaluated = (
+        {
+            paths[k]: tuple(x.shape[1:])
+            for k, x in each.items()
+            if paths[k] in used
+        }
+        for each in (data.reader(paths)(range(1)), row)
+    )
+    if all(squeezed(trained[k]) == squeezed(x) for k, x in evaluated.items()):
+        return []
+    tracer.note_leader(leader := Shape(rows, trained, dict))
+    # Larger samples come in smaller batches, which fit where a step does.
+    rows = min(rows, max(1, rows * size_of(trained) // size_of(evaluated)))
+    shape = Shape(rows, evaluated, lambda: row, trains=False, evaluates=True)
+    export.script.say(f"shapes    {leader}; for evaluation {shape}")
+    return [shape]
 
 
 class _Tracer:
     """A trace serves all batch sizes, unless the step has needed to know its own."""
 
-    def __init__(self, export: Export, leader: Shape) -> None:
+    def __init__(self, export: Export) -> None:
         self._export = export
         self._sources: dict[str, list[str]] = {}
         self._outputs: list[list[Any]] = []
-        self._note(leader, export.model, [])
+
+    def note_leader(self, shape: Shape) -> None:
+        self._note(shape, self._export.model, [])
 
     def _note(self, shape: Shape, model: ir.Model, source: list[str]) -> None:
         sizes = model.graph.inputs[0].shape
@@ -108,7 +156,6 @@ class _Tracer:
             if (key := self._key_of(shape, has_free_batch)) in self._sources:
                 return self._sources[key]
         export = self._export
-        assert isinstance(export.data, DataLoaders)
         # The same name in each call lets a resumed run find its program cached.
         file = export.scratch / f"shape-{digest_of([key])[:8]}.onnx"
         batch = export.data.fitted(
