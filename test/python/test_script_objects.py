@@ -329,6 +329,36 @@ def test_lightning():
 
 
 @pytest.mark.full
+def test_a_rare_callback_sees_the_plateaus_of_earlier_epochs():
+    module, seen = Layers(), []
+    optimizer = optim.SGD(module.parameters(), 0.08)
+    # No evaluation after the first is better by so much.
+    plateau = lr_scheduler.ReduceLROnPlateau(
+        optimizer, factor=0.5, patience=0, threshold=0.99
+    )
+
+    def look(*_):
+        seen.append((plateau.last_epoch, optimizer.param_groups[0]["lr"]))
+
+    partita_torch.train(
+        module,
+        pairs(4),
+        eval_data=pairs(4),
+        loss="mse",
+        batch=4,
+        epochs=6,
+        optimizer=optimizer,
+        scheduler=plateau,
+        on_step_end=look,
+        callback_every=3,
+        cache_dir="cache",
+        rehearse=False,
+    )
+    look()
+    assert seen == [(2, 0.04), (5, 0.005), (6, 0.0025)]
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("name", ["resnet", "gpt", "diffusion"])
 def test_usual_scripts_follow_their_loops(name):
     import scripts

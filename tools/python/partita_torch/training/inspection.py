@@ -92,7 +92,8 @@ class Inspection:
             {},
         )
         if objects:
-            objects.catch_up(folder, request, "on_step_end" in due)
+            history = launch.metrics()["history"] if objects.plateaus else ()
+            objects.catch_up(folder, request, "on_step_end" in due, history)
         launch.note_state()
         for name, callback in due.items():
             watch = Watch(launch.export)

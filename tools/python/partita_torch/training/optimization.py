@@ -70,6 +70,7 @@ class Optimization:
         self._held: list[Callable[[], None]] = []
         self._last = self._per_epoch = 0
         self._eval_every: int | str = "epoch"
+        self._plateau_metric = ""
 
     def parameter_ids(self) -> set[int]:
         groups = (
@@ -108,6 +109,7 @@ class Optimization:
         if self.plateaus:
             options |= plateau.options_of(self.plateaus, options)
             self._eval_every = options.get("eval_every", "epoch")
+            self._plateau_metric = options["plateau_metric"]
 
     def fingerprint(self) -> list[str]:
         """Returns digests of how far the objects have come, and of their settings."""
@@ -322,11 +324,13 @@ class Optimization:
         folder: Path,
         index: Mapping[str, Any],
         is_within_epoch: bool = False,
+        history: Collection[Mapping[str, Any]] = (),
     ) -> None:
         """Leaves the objects as a loop would.
 
         `index` has the counters of the state in `folder`, as a checkpoint does.
-        With `is_within_epoch`, schedulers of epochs wait for `end_epoch`.
+        With `is_within_epoch`, schedulers of epochs wait for `end_epoch`, and
+        `history` has the lines of the run's metrics.
         """
         before, step = self.position, index["step"]
         if step != before.step and (
@@ -353,17 +357,16 @@ class Optimization:
             functools.partial(self._step, held, rest_of_epoch, [])
         ] * bool(held)
         if self.plateaus and "plateau" in index:
-            follow = functools.partial(
-                self._follow_plateaus, index["plateau"], before.step
-            )
+            follow = functools.partial(self._follow_plateaus, index["plateau"])
             if (
                 holds
                 and self._eval_every == "epoch"
                 and not step % self._per_epoch
             ):
-                self._held.append(follow)
+                since = self._replay_plateaus(history, before.step)
+                self._held.append(functools.partial(follow, since))
             else:
-                follow()
+                follow(before.step)
 
     def end_epoch(self) -> bool:
         """Returns False if no scheduler has waited for this."""
@@ -371,6 +374,17 @@ class Optimization:
         for each in held:
             each()
         return bool(held)
+
+    def _replay_plateaus(
+        self, history: Collection[Mapping[str, Any]], since: int
+    ) -> int:
+        """Steps through the evaluations before the latest, which the run's state
+        has taken in already. Returns the step of the last of them."""
+        for step, value in plateau.values_in(history, self._plateau_metric):
+            if since < step < self.position.step:
+                self.position.reductions += plateau.step(self.plateaus, value)
+                since = step
+        return since
 
     def _follow_plateaus(self, state: dict[str, Any], since: int) -> None:
         is_by_epoch = self._eval_every == "epoch"

@@ -3,6 +3,7 @@
 """Translates ReduceLROnPlateau into --lr-schedule plateau, and its state back."""
 
 import math
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from ..errors import InputError
@@ -57,6 +58,25 @@ def metadata_of(plateau: Any) -> dict[str, str]:
         if math.isfinite(state[0])
         else {}
     )
+
+
+def values_in(
+    history: Iterable[Mapping[str, Any]], metric: str
+) -> Iterator[tuple[int, float]]:
+    """Yields the step and the --plateau-metric of each evaluation."""
+    key = "eval_" + metric.partition(":")[0].removeprefix("eval_")
+    for line in history:
+        if line.get(key) is not None:
+            yield line["eval_after_step"], line[key]
+
+
+def step(plateaus: list[Any], value: float) -> bool:
+    """Returns True if that has reduced a learning rate."""
+    groups = [x for each in plateaus for x in each.optimizer.param_groups]
+    before = [float(group["lr"]) for group in groups]
+    for each in plateaus:
+        each.step(value)
+    return before != [float(group["lr"]) for group in groups]
 
 
 def take_state(
