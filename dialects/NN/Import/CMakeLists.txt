@@ -27,6 +27,7 @@ partita_add_library(PartitaNNImport
   Evaluate.cpp
   Expr.cpp
   ExternalData.cpp
+  FixedTables.cpp
   Fold.cpp
   FourBitTensors.cpp
   Fourier.cpp
@@ -74,6 +75,7 @@ partita_add_library(PartitaNNImport
   StoredTensors.cpp
   Subgraphs.cpp
   Support.cpp
+  TableValues.cpp
   TensorData.cpp
   TensorRoles.cpp
   TensorUses.cpp

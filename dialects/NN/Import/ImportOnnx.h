@@ -39,9 +39,13 @@ enum class DropoutMode {
 
 /// Says whether a stored tensor is trained. A `tied` weight stays one tensor,
 /// although several layers share it and it looks merged by accident.
-enum class TensorRole { weight, constant, tied };
+/// A `guessed` tensor keeps the role that it has, without a warning.
+enum class TensorRole { weight, constant, tied, guessed };
 inline constexpr llvm::StringRef kTensorRoleNames[] = {"weight", "constant",
-                                                       "tied"};
+                                                       "tied", "guessed"};
+
+/// This pattern of --role stands for all tensors whose role is a guess.
+inline constexpr llvm::StringLiteral kDoubtfulTensors = "@doubtful";
 
 /// What the user chooses about an import.
 struct ImportOptions {

@@ -9,6 +9,7 @@
 
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/Import/Expr.h"
+#include "dialects/NN/Import/FixedTables.h"
 #include "dialects/NN/Import/GraphEditor.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 
@@ -57,6 +58,14 @@ static RoleGroup groupOf(Evidence evidence) {
     return doubtful("used unlike the weight of a layer");
   case Evidence::filterBank:
     return doubtful("looks like a fixed filter bank");
+  case Evidence::frontEnd:
+    return doubtful("between the signal and its logarithm or magnitude");
+  case Evidence::banded:
+    return doubtful("banded, as a filter bank is");
+  case Evidence::transform:
+    return doubtful("holds a Fourier basis or a window");
+  case Evidence::evenlySpaced:
+    return doubtful("evenly spaced, as bins or a grid are");
   case Evidence::randomFeatures:
     return doubtful("projects the raw input for a sine");
   case Evidence::statistic:
@@ -90,9 +99,21 @@ static RoleGroup groupOf(Evidence evidence) {
 std::optional<TensorRole> chosenRole(const ImportOptions &options,
                                      StringRef name) {
   for (const auto &[pattern, role] : reverse(options.roles))
-    if (matchesNameOrModule(pattern, name))
+    if (pattern != kDoubtfulTensors && matchesNameOrModule(pattern, name))
       return role;
   return std::nullopt;
+}
+
+static std::optional<TensorRole> roleOfDoubtful(const ImportOptions &options) {
+  for (const auto &[pattern, role] : reverse(options.roles))
+    if (pattern == kDoubtfulTensors)
+      return role;
+  return std::nullopt;
+}
+
+static bool isChosenByFlag(Evidence evidence) {
+  return evidence == Evidence::chosenWeight ||
+         evidence == Evidence::chosenConstant;
 }
 
 std::optional<TensorRole> TensorRoles::choiceFor(StringRef name) const {
@@ -209,10 +230,6 @@ std::optional<Evidence> TensorRoles::judge(const std::string &name,
   if (!usesEvidence())
     return std::nullopt;
   const Tensor &tensor = tensors.find(name)->second;
-  if (options.trainConstants && (tensor.storage == Storage::initializer
-                                     ? shapeOf(read).empty()
-                                     : tensorType(read).getNumElements() > 1))
-    return Evidence::chosenWeight;
   if (purpose == Purpose::fixed)
     return Evidence::setting;
 
@@ -230,15 +247,70 @@ std::optional<Evidence> TensorRoles::judge(const std::string &name,
   return byNameInModule(name, found);
 }
 
+void TensorRoles::demoteNodes(ArrayRef<Judged> judged) {
+  auto holdsLayers = [&](Storage storage) {
+    return any_of(judged, [&](const Judged &each) {
+      return each.tensor->storage == storage &&
+             each.tensor->evidence == Evidence::matrix;
+    });
+  };
+  if (holdsLayers(Storage::node) ||
+      (holdsLayers(Storage::nested) && !holdsLayers(Storage::initializer)))
+    return;
+  for (const Judged &each : judged)
+    if (each.tensor->storage == Storage::node &&
+        !isChosenByFlag(*each.tensor->evidence))
+      each.tensor->evidence = Evidence::besideWeights;
+}
+
+void TensorRoles::demoteFixedTables(Block &forward, const TensorUses &uses,
+                                    ArrayRef<Judged> judged) const {
+  auto read = [&](StringRef name) -> std::vector<float> {
+    constexpr int64_t kSample = 1 << 18;
+    const auto *found = tensors.find(name.str());
+    if (found == tensors.end())
+      return {};
+    // A transposed tensor can only be read as a whole.
+    const onnx::TensorProto &proto = *found->second.proto;
+    if (file.isTransposed(proto) && productOf(dimsOf(proto)) > kSample)
+      return {};
+    return floatsOf(file, proto, kSample);
+  };
+  FixedTables tables(forward, uses, read);
+  auto found = map_to_vector(judged, [&](const Judged &each) {
+    Evidence byUse = *each.tensor->evidence;
+    return isWeight(byUse) && !isChosenByFlag(byUse)
+               ? tables.judge(each.read, byUse)
+               : byUse;
+  });
+  // A model that consists of such tables has nothing else to learn.
+  if (none_of(found, isWeight))
+    return;
+  for (auto [each, evidence] : zip_equal(judged, found))
+    each.tensor->evidence = evidence;
+}
+
+Evidence TensorRoles::overruled(const Tensor &tensor) const {
+  Evidence found = *tensor.evidence;
+  if (options.trainConstants && !isChosenByFlag(found) &&
+      (tensor.storage == Storage::initializer
+           ? tensor.proto->dims_size() == 0
+           : productOf(dimsOf(*tensor.proto)) > 1))
+    return Evidence::chosenWeight;
+  TensorRole role = roleOfDoubtful(options).value_or(TensorRole::guessed);
+  if (role == TensorRole::guessed || !groupOf(found).isDoubtful)
+    return found;
+  return role == TensorRole::constant ? Evidence::chosenConstant
+                                      : Evidence::chosenWeight;
+}
+
 bool TensorRoles::decide(Block &forward, ArrayRef<Variable> variables) {
   TensorUses uses(forward);
-  StringMap<Value> reads;
+  StringMap<ReadOp> reads;
   for (auto read : forward.getOps<ReadOp>())
     reads[read.getVariable()] = read;
 
-  SmallVector<std::pair<VariableOp, Tensor *>> judged;
-  // Tells by Storage whether the file keeps the matrix of a layer there.
-  std::array<bool, 3> holdsLayers = {};
+  SmallVector<Judged> judged;
   for (auto [variable, purpose] : variables) {
     auto *found = tensors.find(variable.getSymName().str());
     if (found == tensors.end() || variable.getRole() == Role::state ||
@@ -247,35 +319,38 @@ bool TensorRoles::decide(Block &forward, ArrayRef<Variable> variables) {
     auto &[name, tensor] = *found;
     // The frozen statistics of a batch norm have no gradient.
     if (variable.getRole() != Role::parameter &&
-        (!choiceFor(name) || any_of(reads[name].getUses(), [](OpOperand &use) {
+        (!choiceFor(name) || any_of(reads[name]->getUses(), [](OpOperand &use) {
           return isa<BatchNormOp>(use.getOwner()) && use.getOperandNumber() > 2;
         })))
       continue;
     if (!tensor.evidence)
       tensor.evidence = judge(name, uses, reads[name], purpose);
     if (tensor.evidence)
-      judged.emplace_back(variable, &tensor);
-    holdsLayers[size_t(tensor.storage)] |= tensor.evidence == Evidence::matrix;
+      judged.push_back({variable, reads[name], &tensor});
   }
+  demoteNodes(judged);
 
+  // An initializer stays a variable, so that weights files can replace it.
   bool mustRepeat = false;
-  for (auto [variable, tensor] : judged) {
-    Evidence &evidence = *tensor->evidence;
-    if (tensor->storage == Storage::node &&
-        evidence != Evidence::chosenWeight &&
-        evidence != Evidence::chosenConstant &&
-        !holdsLayers[size_t(Storage::node)] &&
-        (holdsLayers[size_t(Storage::initializer)] ||
-         !holdsLayers[size_t(Storage::nested)]))
-      evidence = Evidence::besideWeights;
-    // An initializer stays a variable, so that weights files can replace it.
+  for (const Judged &each : judged)
+    if (Tensor &tensor = *each.tensor; tensor.storage != Storage::initializer &&
+                                       !isWeight(*tensor.evidence) &&
+                                       !isWeight(overruled(tensor)))
+      mustRepeat |= std::exchange(tensor.isCandidate, false);
+  if (mustRepeat)
+    return true;
+
+  // So does a fixed table, which a run of release 0.3.0 has trained and saved.
+  if (usesEvidence())
+    demoteFixedTables(forward, uses, judged);
+  for (Judged &each : judged) {
+    Evidence evidence = overruled(*each.tensor);
+    each.tensor->evidence = evidence;
     Role untrained =
-        variable->hasAttr(kWrittenAttr) ? Role::state : Role::buffer;
-    variable.setRole(isWeight(evidence) ? Role::parameter : untrained);
-    if (!isWeight(evidence) && tensor->storage != Storage::initializer)
-      mustRepeat |= std::exchange(tensor->isCandidate, false);
+        each.variable->hasAttr(kWrittenAttr) ? Role::state : Role::buffer;
+    each.variable.setRole(isWeight(evidence) ? Role::parameter : untrained);
   }
-  return mustRepeat;
+  return false;
 }
 
 bool TensorRoles::isFiller(const OnnxValue &value, int64_t first,
@@ -304,6 +379,7 @@ bool TensorRoles::differFromStorage() const {
            bool wasTrained = tensor.storage == Storage::initializer &&
                              tensor.proto->dims_size() > 0;
            return tensor.evidence && !choiceFor(entry.first) &&
+                  tensor.evidence != Evidence::chosenConstant &&
                   isWeight(*tensor.evidence) != wasTrained &&
                   (tensor.evidence != Evidence::chosenWeight ||
                    tensor.storage == Storage::nested);
@@ -327,14 +403,16 @@ void TensorRoles::describe(ImportReport &report, Reporter &reporter) const {
     group.elements += productOf(dimsOf(*tensor.proto));
   }
   for (const std::string &pattern : make_first_range(options.roles))
-    if (none_of(names, [&](StringRef name) {
+    if (pattern != kDoubtfulTensors && none_of(names, [&](StringRef name) {
           return matchesNameOrModule(pattern, name);
         }))
       reporter.error("--role " + quote(pattern) +
                      ": no floating-point tensor matches; " +
                      nearNames("tensors", pattern, names));
 
-  for (const auto &[evidence, group] : groups) {
+  SmallVector<std::string> doubts;
+  for (auto &[evidence, group] : groups) {
+    group.isDoubtful &= !roleOfDoubtful(options);
     report.roles.push_back(group);
     if (evidence == Evidence::separated)
       reporter.finding("layers shared equal tensors, as after an optimiser has "
@@ -342,14 +420,16 @@ void TensorRoles::describe(ImportReport &report, Reporter &reporter) const {
                        quoteSome(group.names) +
                        "; --role PATTERN=tied keeps them shared");
     if (group.isDoubtful)
-      emitWarning(reporter.getFileLoc())
-          << quoteSome(group.names)
-          << (group.names.size() == 1 ? " is" : " are")
-          << (isWeight(evidence) ? " trained" : " not trained")
-          << " by a guess (" << group.reason << "); settle it with --role "
-          << quote(group.names.front() + "=" + group.alternative.str())
-          << " or =" << (group.alternative == "tied" ? "constant" : group.role);
+      doubts.push_back(join(map_range(group.names, quote), ", ") +
+                       (group.names.size() == 1 ? " is" : " are") +
+                       (isWeight(evidence) ? " trained (" : " not trained (") +
+                       group.reason.str() + ")");
   }
+  if (!doubts.empty())
+    emitWarning(reporter.getFileLoc())
+        << "by a guess, " << join(doubts, "; ")
+        << "; settle all with --role '@doubtful=guessed', which accepts this, "
+           "or with =constant or =weight";
 }
 
 } // namespace partita::nn::importer

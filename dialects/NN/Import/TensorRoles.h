@@ -90,6 +90,19 @@ private:
   std::optional<Evidence> judge(const std::string &name, const TensorUses &uses,
                                 mlir::Value read, Purpose purpose) const;
 
+  /// A tensor that has a role, with its variable in the current import.
+  struct Judged {
+    VariableOp variable;
+    ReadOp read;
+    Tensor *tensor;
+  };
+  /// Makes the Constant nodes constants if the layers' matrices lie elsewhere.
+  static void demoteNodes(llvm::ArrayRef<Judged> judged);
+  void demoteFixedTables(mlir::Block &forward, const TensorUses &uses,
+                         llvm::ArrayRef<Judged> judged) const;
+  /// Returns the evidence after --train-constants and --role @doubtful.
+  Evidence overruled(const Tensor &tensor) const;
+
   const ModelFile &file;
   const ImportOptions &options;
   llvm::MapVector<std::string, Tensor, llvm::StringMap<unsigned>> tensors;

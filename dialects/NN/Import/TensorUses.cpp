@@ -21,12 +21,12 @@ using namespace mlir;
 
 namespace partita::nn::importer {
 
-static bool onlyMoves(Operation *op) {
+bool onlyMoves(Operation *op) {
   return isa_and_nonnull<ReshapeOp, TransposeOp, SliceOp, BroadcastOp, CastOp,
                          ConcatOp, PadOp>(op);
 }
 
-static Operation *beforeMoves(Value value) {
+Operation *beforeMoves(Value value) {
   while (isa_and_nonnull<ReshapeOp, TransposeOp, CastOp>(value.getDefiningOp()))
     value = value.getDefiningOp()->getOperand(0);
   return value.getDefiningOp();
@@ -41,11 +41,8 @@ static bool isArithmetic(Operation *op) {
   return isa<AddOp, SubOp, MulOp, DivOp>(op);
 }
 
-/// True if the result of `op`, perhaps moved or changed by single numbers, is
-/// only used as `isGoal` says.
-static bool onlyFeeds(Operation *op,
-                      llvm::function_ref<bool(Operation *)> isGoal,
-                      int depth = 8) {
+bool onlyFeeds(Operation *op, llvm::function_ref<bool(Operation *)> isGoal,
+               int depth) {
   auto isNumber = [](Value x) { return tensorType(x).getNumElements() == 1; };
   return depth > 0 && !op->use_empty() &&
          all_of(op->getUsers(), [&](Operation *user) {

@@ -29,6 +29,10 @@ enum class Evidence {
   // These make it a constant.
   chosenConstant,
   filterBank,
+  frontEnd,
+  banded,
+  transform,
+  evenlySpaced,
   randomFeatures,
   statistic,
   grid,
@@ -48,6 +52,18 @@ inline bool isWeight(Evidence evidence) {
   return evidence < Evidence::chosenConstant;
 }
 
+/// True if `op` rearranges or converts elements, and computes none.
+bool onlyMoves(mlir::Operation *op);
+
+/// Returns what computes `value` before any change of its layout or type.
+mlir::Operation *beforeMoves(mlir::Value value);
+
+/// True if the result of `op`, perhaps moved or changed by single numbers, is
+/// only used as `isGoal` says.
+bool onlyFeeds(mlir::Operation *op,
+               llvm::function_ref<bool(mlir::Operation *)> isGoal,
+               int depth = 8);
+
 /// Follows stored tensors to where they meet the data.
 class TensorUses {
 public:
@@ -55,6 +71,13 @@ public:
 
   /// Judges the tensor that `read` gives, and that begins with `values`.
   Evidence judge(mlir::Value read, llvm::ArrayRef<float> values) const;
+
+  /// True if `op` applies a matrix or filter to the data.
+  bool isLayer(mlir::Operation *op) const;
+  bool isData(mlir::Value value) const { return data.contains(value); }
+  bool leadsToLayer(mlir::Value value) const {
+    return beforeLayer.contains(value);
+  }
 
 private:
   struct Subject;
@@ -66,7 +89,6 @@ private:
   Evidence inLayer(mlir::OpOperand &use, const Subject &tensor) const;
   Evidence inArithmetic(mlir::OpOperand &use, const Subject &tensor) const;
 
-  bool isLayer(mlir::Operation *op) const;
   /// True if `op` multiplies or divides the data by a stored tensor.
   bool scalesByTensor(mlir::Operation *op) const;
 

@@ -74,8 +74,10 @@ std::string addFixedInput(StringRef given, nn::ImportOptions &options) {
 std::string addRole(StringRef given, nn::ImportOptions &options) {
   auto [pattern, name] = given.rsplit('=');
   const StringRef *role = llvm::find(nn::kTensorRoleNames, name);
-  if (pattern.empty() || role == std::end(nn::kTensorRoleNames))
-    return "PATTERN=weight, PATTERN=constant or PATTERN=tied";
+  if (pattern.empty() || role == std::end(nn::kTensorRoleNames) ||
+      name == (pattern == nn::kDoubtfulTensors ? "tied" : "guessed"))
+    return "PATTERN=weight, PATTERN=constant or PATTERN=tied, or @doubtful= "
+           "with guessed, weight or constant";
   options.roles.emplace_back(pattern,
                              nn::TensorRole(role - nn::kTensorRoleNames));
   return "";
@@ -142,7 +144,8 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
   line.option(
           "--role", "PATTERN=ROLE",
           "overrule what lint says of tensors: weight, constant, or tied for "
-          "a weight that its layers go on sharing; may be repeated",
+          "a weight that its layers go on sharing; @doubtful=guessed accepts "
+          "all guesses; may be repeated",
           [&](StringRef given) { return addRole(given, import); })
       .repeatable();
   bindChoice(
