@@ -19,6 +19,9 @@ namespace partita {
 inline constexpr char kClassesNote[] = "classes";
 /// The data folder's chat.json, with the chat template and the stop tokens.
 inline constexpr char kChatNote[] = "chat";
+/// A JSON object with the axes of each input and output whose declared sizes
+/// --shape has changed. The compiler gives it to a program as a setting.
+inline constexpr char kOpenAxesNote[] = "open_axes";
 /// The number of steps after which the weights were saved.
 inline constexpr char kStepNote[] = "step";
 /// The rate of --lora-dropout.

@@ -153,6 +153,8 @@ static safetensors::Metadata trainingNotesOf(const Program &program,
   for (const auto &[flag, value] : program.settings)
     if (flag == "--lora-dropout")
       notes[kLoraDropoutNote] = value;
+    else if (flag == kOpenAxesNote)
+      notes[flag] = value;
   return notes;
 }
 

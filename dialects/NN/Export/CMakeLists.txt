@@ -5,6 +5,7 @@ partita_add_library(PartitaNNExport
   ExportStateDict.cpp
   MergeAdapters.cpp
   ModelWriter.cpp
+  OpenAxes.cpp
   PeftAdapter.cpp
   TrainedModel.cpp
   TrainedSettings.cpp

@@ -15,6 +15,7 @@
 
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
+#include "dialects/NN/Export/OpenAxes.h"
 #include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/Export/TrainedModel.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -499,6 +500,9 @@ void Exporter::run(StringRef outPath) {
     inferNodes(*function.mutable_node(), opset);
   dropLostOutputs();
   dropUnusedInitializers();
+  if (auto note = weights.metadata.find(kOpenAxesNote);
+      note != weights.metadata.end())
+    openAxes(graph, note->second);
   // Training information describes a training that is over.
   model.clear_training_info();
   freeInitializers();

@@ -44,6 +44,9 @@ struct DeclaredInput {
   const ValueInfoProto *proto;
   std::vector<Dimension> dims = {};
   std::optional<int64_t> batchAxis = std::nullopt;
+  /// These two are as in DataInput.
+  bool addsBatch = false;
+  SmallVector<int64_t> overruledAxes = {};
 };
 
 /// Resolves one model's inputs.
@@ -61,6 +64,8 @@ private:
   std::optional<int64_t> sizeOf(const Dimension &dimension) const;
   void findBatchAxes(ArrayRef<DeclaredInput *> inputs);
   void bindBatch(ArrayRef<DeclaredInput *> inputs, bool replacesBatch);
+  /// Stands in for the last two if --shape adds the batch to some input.
+  void bindOneSample(ArrayRef<DeclaredInput *> inputs);
   void addInput(const DeclaredInput &input);
   std::optional<Constant> fixedValue(const std::string &name,
                                      RankedTensorType type);
@@ -143,7 +148,8 @@ DeclaredInput Resolver::declare(const ValueInfoProto &proto) {
     else if (sizeOf(each).value_or(*each.size) != *each.size)
       reporter.error("dimension " + Twine(axis) + " of input " +
                      quote(proto.name()) + " is fixed to " + Twine(*each.size) +
-                     ", but --dim sets it to " + Twine(*sizeOf(each)));
+                     ", but --dim sets it to " + Twine(*sizeOf(each)) +
+                     "; only --shape overrules a declared size");
   }
   if (auto given = options.shapes.find(proto.name());
       given != options.shapes.end())
@@ -159,22 +165,22 @@ void Resolver::applyShape(DeclaredInput &input, ArrayRef<int64_t> shape) {
   if (!input.proto->type().tensor_type().has_shape())
     for (size_t axis = 0; axis < shape.size(); ++axis)
       input.dims.push_back({name + "[" + std::to_string(axis) + "]", ""});
+  input.addsBatch = shape.size() == input.dims.size() + 1 && shape[0] < 0;
+  shape = shape.drop_front(input.addsBatch);
   if (shape.size() != input.dims.size())
     return reporter.error("--shape: input " + quote(name) + " has " +
                           Twine(input.dims.size()) + " dimensions, found " +
-                          Twine(shape.size()));
+                          Twine(shape.size()) +
+                          "; only a leading N adds one, for the batch");
   for (auto [axis, each, size] : enumerate(input.dims, shape)) {
     if (size < 0) {
       input.batchAxis = axis;
-    } else if (each.isFixed && each.size != size) {
-      reporter.error("dimension " + Twine(axis) + " of input " + quote(name) +
-                     " is fixed to " + Twine(*each.size) +
-                     ", but --shape sets it to " + Twine(size) +
-                     "; write N for the batch");
-    } else {
-      each.size = size;
-      each.isFixed = true;
+      continue;
     }
+    if (each.isFixed && each.size != size)
+      input.overruledAxes.push_back(int64_t(axis));
+    each.size = size;
+    each.isFixed = true;
   }
 }
 
@@ -281,6 +287,31 @@ void Resolver::bindBatch(ArrayRef<DeclaredInput *> inputs, bool replacesBatch) {
       each->size = sizes[each->name()] = result.batch;
 }
 
+void Resolver::bindOneSample(ArrayRef<DeclaredInput *> inputs) {
+  if (options.batch == 0)
+    reporter.error("--shape adds a batch dimension, whose size is not known; "
+                   "set it with --batch N");
+  result.batch = result.tracedBatch = 1;
+  for (DeclaredInput *input : inputs) {
+    if (input->addsBatch)
+      continue;
+    auto named = find_if(input->dims, std::mem_fn(&Dimension::isCalledBatch));
+    int64_t axis = input->batchAxis.value_or(
+        named == input->dims.end() ? 0 : named - input->dims.begin());
+    Dimension &batch = input->dims[axis];
+    int64_t size = batch.size.value_or(sizeOf(batch).value_or(1));
+    if (size == 1 || (!batch.isFixed && batch.isCalledBatch())) {
+      input->batchAxis = axis;
+      batch.size = sizes[batch.name()] = 1;
+    } else if (input->batchAxis) {
+      reporter.error(
+          "--shape: input " + quote(input->proto->name()) + " has a batch of " +
+          Twine(size) +
+          ", but another input is one sample; put N before all of its sizes");
+    }
+  }
+}
+
 std::optional<Constant> Resolver::fixedValue(const std::string &name,
                                              RankedTensorType type) {
   if (type.getNumElements() == 0)
@@ -314,6 +345,12 @@ std::optional<Constant> Resolver::fixedValue(const std::string &name,
 
 void Resolver::addInput(const DeclaredInput &input) {
   const std::string &name = input.proto->name();
+  // The graph repeats a fixed batch in ways that only N adjusts.
+  if (input.batchAxis && is_contained(input.overruledAxes, *input.batchAxis))
+    reporter.error("--shape changes dimension " + Twine(*input.batchAxis) +
+                   " of input " + quote(name) +
+                   ", which is its fixed batch; write N there, or before all "
+                   "sizes if the input has no batch");
   SmallVector<int64_t> shape;
   for (auto [axis, each] : enumerate(input.dims)) {
     std::optional<int64_t> size = each.size ? each.size : sizeOf(each);
@@ -343,9 +380,9 @@ void Resolver::addInput(const DeclaredInput &input) {
     return reporter.error("input " + quote(name) + ": " +
                           toString(type.takeError()));
   bool hasBatch = input.batchAxis && shape[*input.batchAxis] == result.batch;
-  result.inputs.push_back({input.proto, *type,
-                           hasBatch ? input.batchAxis : std::nullopt,
-                           fixedValue(name, *type)});
+  result.inputs.push_back(
+      {input.proto, *type, hasBatch ? input.batchAxis : std::nullopt,
+       fixedValue(name, *type), input.addsBatch, input.overruledAxes});
 }
 
 void Resolver::reportUnused(ArrayRef<std::string> inputs) {
@@ -387,9 +424,12 @@ DataInputs Resolver::resolve(const Graph &graph, bool replacesBatch) {
   inputs.resize(graph.getInputs().size());
   SmallVector<DeclaredInput *> data;
   for (DeclaredInput &input : inputs)
-    if (!input.dims.empty() && !options.fixedInputs.count(input.proto->name()))
+    if ((!input.dims.empty() || input.addsBatch) &&
+        !options.fixedInputs.count(input.proto->name()))
       data.push_back(&input);
-  if (!data.empty()) {
+  if (any_of(data, std::mem_fn(&DeclaredInput::addsBatch))) {
+    bindOneSample(data);
+  } else if (!data.empty()) {
     findBatchAxes(data);
     bindBatch(data, replacesBatch);
   } else if (!options.fixedInputs.empty()) {

@@ -334,7 +334,11 @@ void Importer::writeFindings() {
     else
       emitWarning(reporter.getFileLoc()) << loss;
   }
-  if (data.tracedBatch != 0)
+  if (any_of(data.inputs, std::mem_fn(&DataInput::addsBatch)))
+    reporter.finding(
+        "the file computes one sample, and is mapped over a batch of " +
+        Twine(options.batch));
+  else if (data.tracedBatch != 0)
     reporter.finding("the file's fixed batch " + Twine(data.tracedBatch) +
                      " was replaced by " + Twine(options.batch));
   if (std::string absent = describeAbsentValues(*module); !absent.empty())
@@ -381,13 +385,8 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   createFunction();
   for (const GraphNode &node : graph.getNodes())
     importNode(node);
-  if (reporter.failed() && lessons.targets)
-    reporter.error("the file was exported for a fixed batch of " +
-                   Twine(data.tracedBatch) +
-                   ", which its shapes rely on; train it with --batch " +
-                   Twine(data.tracedBatch) +
-                   ", or export it with a dynamic batch or a batch of 1");
   if (reporter.failed()) {
+    blameShapes();
     lessons.mustRepeat = lessons.roles.foldNeeded();
     return nullptr;
   }

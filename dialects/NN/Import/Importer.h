@@ -28,6 +28,10 @@ struct DataInput {
   std::optional<int64_t> batchAxis;
   /// Set for an input that needs no data: it is empty, or a flag has fixed it.
   std::optional<Constant> value;
+  /// True if the input is one sample, and --shape puts the batch before it.
+  bool addsBatch = false;
+  /// --shape has replaced the declared sizes of these axes.
+  llvm::SmallVector<int64_t> overruledAxes = {};
 };
 
 /// The data inputs of the model and their batch.
@@ -37,6 +41,21 @@ struct DataInputs {
   int64_t batch = 0;
   /// The fixed batch of the file, when the user asked for another one; else 0.
   int64_t tracedBatch = 0;
+
+  /// True if the file has no batch at all, so that --shape has added one.
+  bool lacksBatch() const {
+    return tracedBatch == 1 && llvm::none_of(inputs, [](const DataInput &each) {
+             return each.batchAxis.has_value();
+           });
+  }
+  /// Returns the first input of which --shape replaces a declared size, or
+  /// null.
+  const DataInput *findOverruled() const {
+    auto found = llvm::find_if(inputs, [](const DataInput &each) {
+      return !each.overruledAxes.empty();
+    });
+    return found == inputs.end() ? nullptr : &*found;
+  }
 };
 
 /// Fix all sizes of the data inputs; faults, all of them, go to the reporter. A
@@ -46,7 +65,8 @@ DataInputs resolveInputs(const Graph &graph, const ImportOptions &options,
 
 /// Makes a function of one sample compute each of `batch` samples. The caller
 /// erases the dead operations and updates the function's type.
-void mapOverSamples(mlir::func::FuncOp function, int64_t batch);
+void mapOverSamples(mlir::func::FuncOp function, const DataInputs &data,
+                    int64_t batch);
 
 /// A graph may be imported repeatedly, and this keeps what each attempt found.
 struct Lessons {
@@ -180,6 +200,12 @@ private:
   /// Gives each tensor that the model writes its next value.
   void assignWrittenTensors();
   void putSamplesFirst(llvm::ArrayRef<const ::onnx::ValueInfoProto *> outputs);
+  /// Checks the outputs under overruled sizes, and records which sizes the
+  /// trained file has to leave open.
+  void recordOpenAxes(llvm::ArrayRef<const ::onnx::ValueInfoProto *> outputs,
+                      mlir::ValueRange results);
+  /// Says which change of the declared shapes may be why nodes were refused.
+  void blameShapes();
   /// Follows a traced batch to the Reshape nodes, whose targets repeat it.
   void learnTargets();
   void listFloat32Nodes();

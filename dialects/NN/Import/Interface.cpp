@@ -14,8 +14,11 @@
 #include "dialects/NN/IR/UnusedNorms.h"
 #include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
+#include "runtime/io/TrainingNotes.h"
 
 #include "llvm/ADT/SetVector.h"
+#include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/JSON.h"
 
 using namespace llvm;
 using namespace mlir;
@@ -128,6 +131,66 @@ void Importer::learnTargets() {
   lessons.mustRepeat = true;
 }
 
+void Importer::blameShapes() {
+  if (lessons.targets) {
+    reporter.error("the file was exported for a fixed batch of " +
+                   Twine(data.tracedBatch) +
+                   ", which its shapes rely on; train it with --batch " +
+                   Twine(data.tracedBatch) +
+                   ", or export it with a dynamic batch or a batch of 1");
+  } else if (const DataInput *input = data.findOverruled()) {
+    int axis = int(input->overruledAxes.front());
+    reporter.error(
+        "dimension " + Twine(axis) + " of input " +
+        quote(input->proto->name()) + " is fixed to " +
+        Twine(
+            input->proto->type().tensor_type().shape().dim(axis).dim_value()) +
+        ", which the graph may rely on, but --shape sets it to " +
+        Twine(input->type.getDimSize(axis)) + "; try the declared size");
+  }
+}
+
+void Importer::recordOpenAxes(ArrayRef<const onnx::ValueInfoProto *> outputs,
+                              ValueRange results) {
+  // A graph that has taken another batch without any change takes all.
+  bool opensBatch = lessons.targets && lessons.targets->empty();
+  int64_t ownBatch = data.tracedBatch > 0 ? data.tracedBatch : data.batch;
+  llvm::json::Object open;
+  auto record = [&](const onnx::ValueInfoProto &value, ArrayRef<int64_t> axes) {
+    if (llvm::json::isUTF8(value.name()))
+      open[value.name()] = llvm::json::Array(axes);
+  };
+  for (const DataInput &input : data.inputs) {
+    Shape axes(input.overruledAxes);
+    if (opensBatch && input.batchAxis)
+      axes.push_back(*input.batchAxis);
+    record(*input.proto, axes);
+  }
+  for (auto [output, result] : zip_equal(outputs, results)) {
+    const auto &declared = output->type().tensor_type().shape().dim();
+    Shape axes;
+    for (auto [axis, size] :
+         enumerate(shapeOf(result).take_front(declared.size()))) {
+      int64_t was = declared[int(axis)].dim_value();
+      bool isBatch = axis == 0 && was == ownBatch && !data.lacksBatch();
+      // A Reshape to [-1, features] takes a larger sample for several.
+      if (isBatch && size != data.batch) {
+        reporter.error("output " + quote(output->name()) + " has " +
+                       Twine(size) + " rows for a batch of " +
+                       Twine(data.batch));
+        return blameShapes();
+      }
+      if (was > 0 && was != size && (!isBatch || opensBatch))
+        axes.push_back(int64_t(axis));
+    }
+    record(*output, axes);
+  }
+  addSetting(*module, kOpenAxesNote,
+             formatv("{0}", llvm::json::Value(std::move(open))).str());
+  reporter.finding(
+      "--shape overrules declared sizes, which the trained file leaves open");
+}
+
 void Importer::finishFunction() {
   assignWrittenTensors();
   if (reporter.failed())
@@ -156,8 +219,10 @@ void Importer::finishFunction() {
   }
   builder.create<func::ReturnOp>(NameLoc::get(builder.getStringAttr("outputs")),
                                  results);
+  if (data.findOverruled())
+    recordOpenAxes(outputs, results);
   if (data.tracedBatch == 1)
-    mapOverSamples(function, options.batch);
+    mapOverSamples(function, data, options.batch);
   else
     putSamplesFirst(outputs);
   Block &body = function.front();

@@ -34,7 +34,7 @@ public:
       : function(function), builder(function.getBody()), loc(function.getLoc()),
         batch(batch) {}
 
-  void run();
+  void run(const DataInputs &data);
 
 private:
   static bool beginsWithOne(ArrayRef<int64_t> shape) {
@@ -319,14 +319,17 @@ void SampleMapper::map(Operation *op) {
     unroll(op);
 }
 
-void SampleMapper::run() {
+void SampleMapper::run(const DataInputs &data) {
   Block &body = function.front();
   auto operations = to_vector(make_pointer_range(body.without_terminator()));
+  auto fed = make_filter_range(
+      data.inputs, [](const DataInput &each) { return !each.value; });
   // A reshape stands in for each argument, whose type is about to change.
-  for (BlockArgument input : body.getArguments()) {
+  for (auto [input, declared] : zip(body.getArguments(), fed)) {
     auto one = builder.create<ReshapeOp>(loc, input.getType(), input);
     input.replaceAllUsesExcept(one, one);
-    input.setType(tensorType(one).clone(usual(shapeOf(one))));
+    input.setType(tensorType(one).clone(
+        declared.addsBatch ? inFront(shapeOf(one)) : usual(shapeOf(one))));
     batched[one] = input;
   }
   for (Operation *op : operations) {
@@ -341,7 +344,8 @@ void SampleMapper::run() {
     // The first 1 of an output is its batch, as in a state of [layers, 1,
     // size].
     Shape shape(shapeOf(result.get()));
-    if (auto *one = llvm::find(shape, 1); one != shape.end())
+    if (auto *one = llvm::find(shape, 1);
+        one != shape.end() && !data.lacksBatch())
       shape.erase(one);
     if (batched.contains(result.get()))
       result.set(ofAll(result.get(), inFront(shape)));
@@ -350,8 +354,9 @@ void SampleMapper::run() {
 
 } // namespace
 
-void mapOverSamples(func::FuncOp function, int64_t batch) {
-  SampleMapper(function, batch).run();
+void mapOverSamples(func::FuncOp function, const DataInputs &data,
+                    int64_t batch) {
+  SampleMapper(function, batch).run(data);
 }
 
 } // namespace partita::nn::importer

@@ -131,10 +131,12 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
               "N,N,... compiles a shape for each; may be repeated",
               [&](StringRef given) { return addDim(given, import, lists); })
       .repeatable();
-  line.option("--shape", "INPUT=SIZES",
-              "shape of an input with N for the batch, as in x=Nx3x48x192; may "
-              "be repeated",
-              [&](StringRef given) { return addShape(given, import); })
+  line.option(
+          "--shape", "INPUT=SIZES",
+          "shape of an input with N for the batch, as in x=Nx3x48x192; "
+          "overrules declared sizes, and a further leading N adds a batch; may "
+          "be repeated",
+          [&](StringRef given) { return addShape(given, import); })
       .repeatable();
   line.option("--set-input", "INPUT=VALUE",
               "fix an input that is no data, such as a sampling rate; may be "
