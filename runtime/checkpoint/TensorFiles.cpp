@@ -44,6 +44,17 @@ static std::string describeConversion(const Variable &variable, DType stored) {
          formatOfState(variable.tensor.type);
 }
 
+/// Release 0.3.0 has not trained single numbers under --train-constants.
+static std::string adviseOnLacking(const Program &program,
+                                   const Variable &variable) {
+  if (variable.role == Role::parameter && elementsOf(variable.tensor.dims) == 1)
+    for (const auto &setting : program.settings)
+      if (setting.first == "--train-constants")
+        return ", which --role '" + nameInFiles(variable) +
+               "=constant' leaves untrained";
+  return "";
+}
+
 std::vector<const Tensor *>
 partita::variablesOf(const Program &program,
                      std::initializer_list<Role> roles) {
@@ -138,7 +149,8 @@ CheckpointReader::CheckpointReader(const Program &program,
                        nameOf(value->array.type) + ", expected " +
                        toString(dims) + " of " + nameOf(tensor.type));
     else if (!isOptional)
-      faults.push_back("it lacks '" + nameInFiles(*variable) + "'");
+      faults.push_back("it lacks '" + nameInFiles(*variable) + "'" +
+                       adviseOnLacking(program, *variable));
   }
   for (const std::string &name : parameters->surplus())
     faults.push_back("the program has no '" + name + "'");

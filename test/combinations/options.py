@@ -59,7 +59,7 @@ OPTIONS = {
         "--group *:schedule=1 --group dense:optimizer=adadelta,eps=0.01,lr_scale=2",
     ],
     "freezing": ["", "--freeze stem", "--freeze * --unfreeze out"],
-    "roles": ["", "--role dense.bias=constant --find-weights by-storage"],
+    "roles": ["", "--role dense.bias=constant --find-weights by-storage", "--role @doubtful=guessed"],
     "adapters": [
         "",
         "--lora mix=2 --lora dense=3 --lora-alpha 4 --lora-dropout 0.2",

@@ -98,6 +98,19 @@ class Net:
         onnx.save(self.model(), "model.onnx")
 
 
+def constant_nodes(tensors):
+    return [
+        helper.make_node("Constant", [], [t.name], value=t) for t in tensors
+    ]
+
+
+def in_nodes(model):
+    graph = model.graph
+    nodes = constant_nodes(graph.initializer) + list(graph.node)
+    graph.CopyFrom(helper.make_graph(nodes, "nodes", graph.input, graph.output))
+    return model
+
+
 def serve(model, feeds):
     """Returns the first output; sample by sample if the batch is fixed."""
     options = onnxruntime.SessionOptions()

@@ -17,6 +17,7 @@ from served_graph import (
     Net,
     expect_step,
     export,
+    in_nodes,
     lint,
     randn,
     serve,
@@ -64,19 +65,6 @@ DOUBTFUL = {
     "unlike the weight": lambda n: n.MatMul("x", n.weight(4, 4)),
     "looks trained": lambda n: n.Mul(hidden(n), n.weight(1)),
 }
-
-
-def constant_nodes(tensors):
-    return [
-        helper.make_node("Constant", [], [t.name], value=t) for t in tensors
-    ]
-
-
-def in_nodes(model):
-    graph = model.graph
-    nodes = constant_nodes(graph.initializer) + list(graph.node)
-    graph.CopyFrom(helper.make_graph(nodes, "nodes", graph.input, graph.output))
-    return model
 
 
 def in_function(model):
@@ -156,6 +144,16 @@ def test_weights_train_wherever_they_are(h, store):
     net = normalized_net()
     rename = "Block/{}".format if store is in_function else str
     expect_step(h, net, file=store(net.model()), rename=rename, x=randn(4, 4))
+
+
+@pytest.mark.parametrize("store", [in_nodes, in_function, lambda file: file])
+def test_train_constants_trains_no_less(store):
+    net = Net(x=["N", 4])
+    y = net.MatMul(net.Tanh(hidden(net)), net.weight(4, 1))
+    net.Add(y, net.Reshape(net.weight(1), [1, 1]))
+    onnx.save(store(net.model()), "model.onnx")
+    assert len(trained_names()) == 4
+    assert trained_names("--train-constants") == trained_names()
 
 
 def new_net():

@@ -14,8 +14,10 @@ partita_add_tool(partita
   GpuTarget.cpp
   HostOptions.cpp
   Join.cpp
+  Lint.cpp
   Machines.cpp
   ModelCommand.cpp
+  NextCommand.cpp
   OptionsJson.cpp
   Plan.cpp
   Profile.cpp

@@ -7,6 +7,8 @@
 
 #include "Command.h"
 #include "Config.h"
+#include "tools/lib/Launch/Process.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/ToolOutputFile.h"
 
@@ -36,6 +38,15 @@ CommandLine::Outcome Command::read(const Words &words) {
 
 std::optional<int> Command::parse(const Words &words) {
   return report(read(words));
+}
+
+std::string commandOf(Words words) {
+  for (std::string &word : words)
+    if (word.empty() || !llvm::all_of(word, [](char c) {
+          return llvm::isAlnum(c) || llvm::StringRef("-_./").contains(c);
+        }))
+      word = launch::shellQuote(word);
+  return llvm::join(words, " ");
 }
 
 int fail(const llvm::Twine &message) {

@@ -70,6 +70,9 @@ struct Command : CommandLine {
   Words operands;
 };
 
+/// Joins words for a shell, and quotes only those that need it.
+std::string commandOf(Words words);
+
 /// Prints an error and returns kFailure.
 int fail(const llvm::Twine &message);
 inline int exitCode(bool succeeded) { return succeeded ? kSuccess : kFailure; }

@@ -1,4 +1,4 @@
-//===- Compile.cpp - partita compile and lint -----------------------------===//
+//===- Compile.cpp - partita compile --------------------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -6,13 +6,11 @@
 //===----------------------------------------------------------------------===//
 //
 // Runs the phases from where the input stands to where the user wants to stop.
-// lint is a compilation that writes nothing.
 //
 //===----------------------------------------------------------------------===//
 
 #include "Compile.h"
 #include "AttentionAdvice.h"
-#include "FrozenReport.h"
 #include "GpuTarget.h"
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Program/EmitProgram.h"
@@ -29,7 +27,6 @@
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/PlanWriter.h"
 #include "passes/Plan/Search/Progress.h"
-#include "passes/Train/Probabilities.h"
 #include "passes/Verify/ScheduleChecks.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
@@ -62,30 +59,6 @@ splits (--split PATTERN=SPLIT, plan files):
   AXES=3/3/2  shards of these sizes
 )";
 
-/// False if the model has neither trained nor frozen parameters.
-bool hasWeights(ModuleOp module) {
-  return llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {
-    return each.getRole() == nn::Role::parameter ||
-           each.getRole() == nn::Role::frozen;
-  });
-}
-
-/// Reports the inputs that no data can give, since they have no samples.
-bool checkInputsHaveBatch(ModuleOp module) {
-  bool isComplete = true;
-  for (BlockArgument input :
-       module.lookupSymbol<func::FuncOp>("forward").getArguments())
-    if (!nn::batchDimOf(input) && !input.use_empty()) {
-      std::string name = nn::nameOfInput(input);
-      fail("input '" + name +
-           "' has no batch dimension; fix its value with "
-           "--set-input '" +
-           name + "=VALUE', or mark its batch with N in --shape");
-      isComplete = false;
-    }
-  return isComplete;
-}
-
 /// Whether a newer cuDNN than the planned one would speed up a trained model.
 bool missesGroupedMatmuls(ModuleOp module, Precision precision) {
   return !cost::plansGroupedMatmuls() &&
@@ -103,6 +76,29 @@ std::string textOf(ModuleOp module) {
 }
 
 } // namespace
+
+bool hasWeights(ModuleOp module) {
+  return llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {
+    return each.getRole() == nn::Role::parameter ||
+           each.getRole() == nn::Role::frozen;
+  });
+}
+
+bool checkInputsHaveBatch(ModuleOp module) {
+  bool isComplete = true;
+  for (BlockArgument input :
+       module.lookupSymbol<func::FuncOp>("forward").getArguments())
+    if (!nn::batchDimOf(input) && !input.use_empty()) {
+      std::string name = nn::nameOfInput(input);
+      emitError(UnknownLoc::get(module.getContext()),
+                "input '" + name +
+                    "' has no batch dimension; fix its value with "
+                    "--set-input '" +
+                    name + "=VALUE', or mark its batch with N in --shape");
+      isComplete = false;
+    }
+  return isComplete;
+}
 
 void Compilation::addBuildOptions() {
   choice("--unproven", {"refuse", "warn"},
@@ -445,103 +441,6 @@ int Compilation::writeProgram() {
   return kSuccess;
 }
 
-static void printRoles(ArrayRef<nn::RoleGroup> groups) {
-  if (groups.empty())
-    return;
-  size_t width = 0;
-  for (const nn::RoleGroup &group : groups)
-    width = std::max(width, group.reason.size());
-  auto row = [&](const Twine &role, auto count, auto elements, StringRef reason,
-                 const Twine &flag) {
-    llvm::outs() << formatv("{0,-12}{1,7} {2,10}  ", role.str(), count,
-                            elements)
-                 << llvm::left_justify(reason, width + 2) << flag << '\n';
-  };
-  row("roles", "tensors", "elements", "reason", "to overrule the first");
-  for (const nn::RoleGroup &group : groups)
-    row("  " + group.role + (group.isDoubtful ? "?" : ""), group.names.size(),
-        group.elements, group.reason,
-        "--role '" + group.names.front() + "=" + group.alternative + "'");
-}
-
-static void describeModel(ModuleOp module, const nn::ImportReport &report) {
-  llvm::outs() << "nodes       " << report.nodes << ": " << report.represented
-               << " kept, " << report.folded << " folded\n";
-  if (auto forward = module.lookupSymbol<func::FuncOp>("forward")) {
-    auto line = [](StringRef what, StringAttr name, Type type) {
-      llvm::outs() << what << (name ? name.getValue() : StringRef("?")) << ' '
-                   << type << '\n';
-    };
-    for (unsigned i = 0; i < forward.getNumArguments(); ++i)
-      line("input       ",
-           forward.getArgAttrOfType<StringAttr>(i, nn::kNameAttr),
-           forward.getArgumentTypes()[i]);
-    for (unsigned i = 0; i < forward.getNumResults(); ++i)
-      line("output      ",
-           forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr),
-           forward.getResultTypes()[i]);
-  }
-  auto [elements, count] = frontend::countParameters(module);
-  llvm::outs() << "parameters  " << count << " with " << elements
-               << " elements\n";
-  for (const std::string &name : report.parameters)
-    if (auto variable = module.lookupSymbol<nn::VariableOp>(name))
-      llvm::outs() << "  " << name << ' ' << variable.getType() << '\n';
-  printRoles(report.roles);
-  for (const std::string &finding : report.findings)
-    llvm::outs() << "note        " << finding << '\n';
-}
-
-/// Says what a cross-entropy takes the trained output for.
-static void describeScores(ModuleOp module, const PipelineOptions &options) {
-  auto forward = module.lookupSymbol<func::FuncOp>("forward");
-  if (!forward || failed(nn::verifyFunctions(module)) ||
-      options.outputKind != OutputKind::automatic ||
-      (options.loss != "cross_entropy" && options.loss != "bce"))
-    return;
-  for (auto [i, result] :
-       llvm::enumerate(forward.front().getTerminator()->getOperands())) {
-    auto name = forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr);
-    if (!name || !isa<FloatType>(nn::tensorType(result).getElementType()) ||
-        (!options.output.empty() && name != options.output))
-      continue;
-    Scores scores = classifyScores(result);
-    if (scores != Scores::logits)
-      llvm::outs() << "loss        takes '" << name.getValue() << "' for "
-                   << (scores == Scores::probabilities
-                           ? "probabilities, as it lies between 0 and 1"
-                           : "logits, as its range is not known")
-                   << "; --output-kind overrules\n";
-    return;
-  }
-}
-
-namespace {
-
-/// The layers that have fused kernels, counted by kind and obstacle.
-class FoundLayers {
-public:
-  void add(StringRef kind, StringRef node, StringRef obstacle) {
-    nodes[{obstacle.str(), kind.str()}].insert(node.str());
-  }
-
-  void print() const {
-    for (const auto &[key, names] : nodes) {
-      const auto &[obstacle, kind] = key;
-      llvm::outs() << (obstacle.empty() ? "fused       " : "not fused   ")
-                   << names.size() << " x " << kind;
-      if (!obstacle.empty())
-        llvm::outs() << ", such as '" << *names.begin() << "': " << obstacle;
-      llvm::outs() << '\n';
-    }
-  }
-
-private:
-  std::map<std::pair<std::string, std::string>, std::set<std::string>> nodes;
-};
-
-} // namespace
-
 int runCompile(const Words &words) {
   Compilation line(
       "compile", "MODEL.onnx [options] -o PROGRAM",
@@ -580,49 +479,6 @@ int runCompile(const Words &words) {
   frontend::Context context(/*showRemarks=*/line.build.verbose);
   frontend::Model model = readModel(context, line.operands[0], line.options);
   return model.module ? line.run(model) : kFailure;
-}
-
-int runLint(const Words &words) {
-  Compilation line(
-      "lint", "MODEL.onnx [options]",
-      "Checks whether a model can be trained. Lists all problems at once, the "
-      "trainable parameters, what is frozen and adapted, what the exporter "
-      "left out, which layers get fused kernels, and which others are slow.");
-  line.addModelOptions();
-  if (std::optional<int> code = line.parseWithModel(words))
-    return *code;
-  line.quiet = true;
-  if (line.options.pipeline.precision == Precision::fp16 ||
-      line.options.pipeline.attention == AttentionMode::fast) {
-    line.options.pipeline.forGpus = true;
-    line.build.target = codegen::Target::cuda;
-  }
-  FoundLayers layers;
-  line.options.pipeline.onLayerFound = [&](auto... found) {
-    layers.add(found...);
-  };
-
-  frontend::Context context;
-  frontend::Model model = readModel(context, line.operands[0], line.options);
-  std::string problem;
-  if (model.module) {
-    describeModel(*model.module, model.report);
-    describeScores(*model.module, line.options.pipeline);
-  }
-  if (model.module && !hasWeights(*model.module))
-    problem = "there is no parameter; if the weights are Constant or "
-              "ConstantOfShape nodes, try --train-constants";
-  else if (!model.module || line.run(model) != kSuccess)
-    problem = formatv("{0} problem(s), listed above",
-                      std::max(context.diagnostics.getNumErrors(), 1u));
-  if (problem.empty())
-    printFrozenWeights(llvm::outs(), *model.module);
-  layers.print();
-  for (const std::string &remark : line.slowRemarks)
-    llvm::outs() << "slow        " << remark << '\n';
-  llvm::outs() << (problem.empty() ? "can be trained" : "cannot be trained: ")
-               << problem << '\n';
-  return exitCode(problem.empty());
 }
 
 } // namespace partita::driver

@@ -14,6 +14,12 @@
 
 namespace partita::driver {
 
+/// False if the model has neither trained nor frozen parameters.
+bool hasWeights(mlir::ModuleOp module);
+
+/// Reports the inputs that no data can give, since they have no samples.
+bool checkInputsHaveBatch(mlir::ModuleOp module);
+
 class Compilation : public ModelCommand {
 public:
   using ModelCommand::ModelCommand;

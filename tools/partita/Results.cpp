@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Results.h"
+#include "Command.h"
 #include "dialects/NN/Export/ExportHub.h"
 #include "tools/lib/Launch/Process.h"
 #include "llvm/ADT/StringExtras.h"
@@ -16,16 +17,6 @@ namespace partita::driver {
 
 namespace files = launch::run_files;
 using llvm::sys::fs::exists;
-
-/// Joins words for a shell, and quotes only those that need it.
-static std::string commandOf(CommandLine::Words words) {
-  for (std::string &word : words)
-    if (!llvm::all_of(word, [](char c) {
-          return llvm::isAlnum(c) || llvm::StringRef("-_./").contains(c);
-        }))
-      word = launch::shellQuote(word);
-  return llvm::join(words, " ");
-}
 
 void RunResults::say(llvm::StringRef verb, const std::string &text) const {
   output << llvm::formatv("{0,-9} {1}\n", verb, text).str();

@@ -62,6 +62,7 @@ partita_add_library(PartitaNNImport
   Ranking.cpp
   Recurrent.cpp
   Reductions.cpp
+  Remedies.cpp
   Resize.cpp
   Restoration.cpp
   RestoreParameters.cpp

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Importer.h"
+#include "dialects/NN/Import/Remedies.h"
 
 using namespace llvm;
 using namespace mlir;
@@ -42,9 +43,11 @@ importGraph(const ModelFile &file, const Graph &graph,
   return module;
 }
 
-OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
-                                 const ImportOptions &options,
-                                 ImportReport &report) {
+/// Calls `onFailure` if the graph is well-formed, but cannot be imported.
+static OwningOpRef<ModuleOp>
+importFile(MLIRContext &context, StringRef path, const ImportOptions &options,
+           ImportReport &report,
+           function_ref<void(const Graph &)> onFailure = nullptr) {
   context.loadDialect<NNDialect, func::FuncDialect>();
   report = ImportReport();
   Reporter reporter(&context, path, report.findings);
@@ -73,6 +76,32 @@ OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
       });
   if (module)
     addSetting(*module, "graph", digest);
+  else if (onFailure && !reporter.failed())
+    onFailure(graph);
+  return module;
+}
+
+OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
+                                 const ImportOptions &options,
+                                 ImportReport &report) {
+  std::optional<Remedy> remedy;
+  auto search = [&](const Graph &graph) {
+    ScopedDiagnosticHandler silent(&context,
+                                   [](Diagnostic &) { return success(); });
+    remedy = findRemedy(context, graph, options, report,
+                        [&](const ImportOptions &other, ImportReport &own) {
+                          return importFile(context, path, other, own);
+                        });
+  };
+  OwningOpRef<ModuleOp> module =
+      importFile(context, path, options, report, search);
+  if (remedy) {
+    report.remedy = remedy->flags;
+    emitRemark(FileLineColLoc::get(&context, path, 0, 0),
+               "further flags avoid this")
+            .attachNote()
+        << remedy->advice;
+  }
   return module;
 }
 

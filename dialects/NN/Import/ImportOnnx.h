@@ -130,6 +130,10 @@ struct ImportReport {
   bool readsHubWeights = false;
   /// What the user should know, a sentence each.
   std::vector<std::string> findings;
+  /// After a failure, the import has succeeded with these further flags.
+  std::vector<std::string> remedy;
+  /// Holds the results of the main graph's nodes that were refused.
+  std::set<std::string> refusedResults;
 };
 
 /// Whether `rule` is one that ImportOptions::init takes.

@@ -383,8 +383,13 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
       !images.empty())
     (*module)->setAttr(kImageOptionsAttr, builder.getStringAttr(images));
   createFunction();
-  for (const GraphNode &node : graph.getNodes())
+  for (const GraphNode &node : graph.getNodes()) {
+    int64_t errors = reporter.count();
     importNode(node);
+    if (reporter.count() > errors)
+      report.refusedResults.insert(node.proto->output().begin(),
+                                   node.proto->output().end());
+  }
   if (reporter.failed()) {
     blameShapes();
     lessons.mustRepeat = lessons.roles.foldNeeded();

@@ -13,27 +13,6 @@ using namespace mlir;
 
 namespace partita::nn::importer {
 
-/// Returns the last result of a layer from which `node` is computed, or "".
-static StringRef resultBefore(const Graph &graph, const GraphNode &node) {
-  llvm::StringSet<> wanted;
-  wanted.insert(node.reads.begin(), node.reads.end());
-  for (const GraphNode &each : reverse(graph.getNodes())) {
-    const auto &outputs = each.proto->output();
-    StringRef op = each.proto->op_type();
-    if (op == "Shape" ||
-        none_of(outputs, [&](StringRef name) { return wanted.contains(name); }))
-      continue;
-    if (op.ends_with("Normalization") ||
-        is_contained<StringRef>({"Add", "Conv", "ConvTranspose", "Gemm",
-                                 "MatMul", "Relu", "Sigmoid", "Softmax",
-                                 "Tanh"},
-                                op))
-      return outputs[0];
-    wanted.insert(each.reads.begin(), each.reads.end());
-  }
-  return "";
-}
-
 static void checkArity(const GraphNode &node, const Operator *op,
                        Reporter &reporter) {
   unsigned inputs = node.proto->input_size();
@@ -64,10 +43,6 @@ bool checkSupport(const Graph &graph, Reporter &reporter) {
       missing[name].push_back(&node);
   }
 
-  // Only a tensor before the first of these nodes is sure to avoid them all.
-  StringRef cut = missing.empty() || graph.isNested()
-                      ? ""
-                      : resultBefore(graph, *missing.front().second.front());
   for (const auto &[name, nodes] : missing) {
     std::string text = "unsupported op " + name + " (node " + nodes[0]->name;
     if (nodes.size() > 1)
@@ -75,12 +50,9 @@ bool checkSupport(const Graph &graph, Reporter &reporter) {
     text += ") at opset " + std::to_string(nodes[0]->opset);
     if (StringRef reason = adviceFor(name); !reason.empty())
       text += ": " + reason.str();
-    reporter.error(text + (cut.empty()
-                               ? "; cut it out with onnx.utils.extract_model, "
-                                 "and give its results as data"
-                               : "; choose an output before it with --output, "
-                                 "such as " +
-                                     quote(cut)));
+    reporter.error(
+        text + "; choose an output before it with --output, or cut it out with "
+               "onnx.utils.extract_model, and give its results as data");
   }
   return reporter.count() == before;
 }

@@ -1,0 +1,97 @@
+# ===- test_lint_advice - the command with which lint ends -----------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""What lint advises has to work."""
+
+import shlex
+
+import numpy as np
+import pytest
+from served_graph import Net, lint, randn, serve, trained_names
+from train_harness import expect_text, run
+
+
+def advised(said):
+    """Returns the words of the command that lint has printed."""
+    return shlex.split(said[said.rindex("partita train") :].splitlines()[0])
+
+
+def expect_accepted(said, *flags):
+    words = advised(said)
+    assert words[-2 - len(flags) :] == [*flags, "--data", "data.npz"]
+    run("partita", "lint", *words[2:-2])
+
+
+@pytest.mark.parametrize("suppresses", [False, True])
+def test_the_cut_has_all_heads_and_no_threshold(suppresses):
+    net = Net(x=[1, 6, 4])
+    heads = net.linear("x", 4, 4), net.Sigmoid(net.linear("x", 4, 1))
+    joined = net.Concat(*heads, axis=2, name="all $heads")
+    rows = net.Squeeze(joined, [0])
+    sure = net.NonZero(net.Greater(net.Gather(rows, 4, axis=1), 0.25))
+    kept = net.Add(net.GatherND(rows, net.Transpose(sure)), 0.5)
+    if suppresses:
+        net.Gather(kept, net.NonMaxSuppression(kept, kept))
+    net.save()
+    expect_accepted(lint(status=1), "--output", joined)
+
+
+def test_separate_heads_are_all_named():
+    net = Net(x=["N", 6, 4])
+    boxes, scores = net.linear("x", 4, 4), net.linear("x", 4, 1)
+    flat = net.Reshape(boxes, [-1, 4])
+    net.Gather(flat, net.NonMaxSuppression(flat, scores))
+    net.save()
+    expect_text(lint(status=1), f"such as '{boxes}'", f"or '{scores}'")
+    assert len(trained_names(f"--output {boxes}")) == 2
+
+
+def test_no_command_where_nothing_helps():
+    net = Net(x=["N", 4])
+    net.linear(net.Unique("x"), 4, 3)
+    net.save()
+    assert "partita train" not in lint(status=1)
+
+
+def test_a_state_for_one_sample():
+    net = Net(x=["batch", 5, 4], h0=[1, 1, 3])
+    matrices = net.weight(1, 9, 4), net.weight(1, 9, 3)
+    x = net.Transpose("x", perm=[1, 0, 2])
+    states = net.GRU(x, *matrices, "", "", "h0", hidden_size=3)
+    net.ReduceMean(states, [0, 1], keepdims=0)
+    net.save()
+    expect_accepted(lint("--set-input h0=0", 1), "--shape", "x=1x5x4")
+
+
+def test_a_file_without_a_batch():
+    net = Net(x=[3, 6, 8])
+    net.Conv(net.Unsqueeze("x", [0]), net.weight(2, 3, 3, 3))
+    net.save()
+    expect_accepted(lint(status=1), "--shape", "x=Nx3x6x8")
+
+
+def test_one_number_for_each_sample():
+    net = Net(x=["N", 4])
+    net.Squeeze(net.linear("x", 4, 1), [1])
+    net.save()
+    said = run("partita", "lint", "model.onnx", status=1)
+    expect_accepted(said, "--batch", "8", "--loss", "mse")
+
+
+def test_the_command_trains():
+    net = Net(x=["N", 4])
+    net.Sigmoid(net.linear("x", 4, 3))
+    net.save()
+    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    expect_text(said, "x Nx4; labels Nx3, from 0 to 1", "--loss bce")
+    x = randn(16, 4)
+    np.savez("data.npz", x=x, labels=np.ones((16, 3), "f4"))
+    run(*advised(said), "--cache-dir", "cache")
+    before, after = (
+        np.log(serve(path, dict(x=x))).mean()
+        for path in ("model.onnx", "model.run/trained.onnx")
+    )
+    assert after > before

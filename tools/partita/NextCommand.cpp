@@ -1,0 +1,189 @@
+//===- NextCommand.cpp - The command with which lint ends -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "NextCommand.h"
+#include "Compile.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Train/Probabilities.h"
+#include "llvm/ADT/StringExtras.h"
+
+using namespace mlir;
+
+namespace partita::driver {
+namespace {
+
+/// An output that training can change, with the loss that suits it.
+struct TrainableOutput {
+  std::string name, loss;
+  /// True if its activation tells the loss, which is otherwise a fallback.
+  bool isEvident;
+};
+
+bool endsInSigmoid(Value value) {
+  Operation *op = value.getDefiningOp();
+  if (isa_and_nonnull<nn::ReshapeOp, nn::TransposeOp, nn::CastOp, nn::SliceOp,
+                      nn::ConcatOp>(op))
+    return llvm::all_of(op->getOperands(), endsInSigmoid);
+  return isa_and_nonnull<nn::SigmoidOp>(op);
+}
+
+std::vector<TrainableOutput> trainableOutputsOf(ModuleOp module) {
+  auto forward = module.lookupSymbol<func::FuncOp>("forward");
+  SymbolTable symbols(module);
+  DenseSet<Value> trained;
+  for (Operation &op : forward.front()) {
+    auto read = dyn_cast<nn::ReadOp>(op);
+    if (read ? symbols.lookup<nn::VariableOp>(read.getVariable()).getRole() ==
+                   nn::Role::parameter
+             : llvm::any_of(op.getOperands(),
+                            [&](Value x) { return trained.contains(x); }))
+      for (Value result : op.getResults())
+        if (isa<FloatType>(nn::tensorType(result).getElementType()))
+          trained.insert(result);
+  }
+  std::vector<TrainableOutput> outputs;
+  for (auto [i, result] :
+       llvm::enumerate(forward.front().getTerminator()->getOperands())) {
+    if (!trained.contains(result) || nn::shapeOf(result).empty())
+      continue;
+    std::string loss = endsInSigmoid(result)   ? "bce"
+                       : softmaxAxisOf(result) ? "cross_entropy"
+                                               : "mse";
+    outputs.push_back(
+        {forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr).str(), loss,
+         loss != "mse"});
+  }
+  return outputs;
+}
+
+/// Returns "x Nx4; labels N, classes 0 to 2" for a module with a step.
+std::string describeArrays(ModuleOp module) {
+  auto step = module.lookupSymbol<func::FuncOp>("step");
+  SmallVector<std::string> arrays;
+  for (auto [i, input] : llvm::enumerate(step.getArguments())) {
+    bool isLabel = step.getArgAttr(i, nn::kLabelAttr) != nullptr;
+    // A language model takes its labels from its tokens.
+    if (!nn::batchDimOf(input) || (isLabel && module->hasAttr(kTokenInputAttr)))
+      continue;
+    std::string text = nn::nameOfInput(input) + " N";
+    for (int64_t size : nn::shapeOf(input).drop_front())
+      text += "x" + std::to_string(size);
+    if (auto limit = step.getArgAttrOfType<IntegerAttr>(i, nn::kLimitAttr);
+        limit && isLabel)
+      text += (nn::tensorType(input).getElementType().isInteger()
+                   ? ", classes 0 to "
+                   : ", from 0 to ") +
+              std::to_string(limit.getInt() - 1);
+    arrays.push_back(text);
+  }
+  return llvm::join(arrays, "; ");
+}
+
+/// Compiles a command up to the phase `last`, and prints nothing.
+struct CommandTrial {
+  CommandTrial(Words given, Phase last) : words(std::move(given)) {
+    ModelCommand line("lint", "", "");
+    line.addModelOptions();
+    line.addTargetOptions();
+    if (!line.read(words).error.empty())
+      return;
+    line.completeMachines();
+    line.options.pipeline.inspection = std::make_shared<Inspection>();
+    if (!line.check().empty() || !line.settleEntries().empty())
+      return;
+    line.settleAttention();
+    frontend::Context context;
+    frontend::CapturedDiagnostics hidden(&context);
+    frontend::Model model = readModel(context, line.operands[0], line.options);
+    report = std::move(model.report);
+    isImported = model.module && hasWeights(*model.module) &&
+                 checkInputsHaveBatch(*model.module);
+    if (!isImported)
+      return;
+    outputs = trainableOutputsOf(*model.module);
+    if (failed(runPhases(*model.module, Phase::train, line.options.pipeline)))
+      return;
+    arrays = describeArrays(*model.module);
+    works = succeeded(runPhases(*model.module, last, line.options.pipeline));
+  }
+
+  Words words;
+  bool isImported = false, works = false;
+  nn::ImportReport report;
+  std::vector<TrainableOutput> outputs;
+  std::string arrays;
+};
+
+Words withFlags(Words words, const Words &flags) {
+  llvm::append_range(words, flags);
+  return words;
+}
+
+Words lossOfEach(ArrayRef<TrainableOutput> outputs) {
+  Words flags;
+  for (const TrainableOutput &each : outputs)
+    flags.insert(flags.end(), {"--loss", each.name + "=" + each.loss});
+  return flags;
+}
+
+/// Returns the losses that may suit better than the default, the best first.
+std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
+  std::vector<Words> losses;
+  // An output without a loss drifts as the layers before it are trained.
+  if (chosen.empty() && trial.outputs.size() > 1 &&
+      llvm::all_of(trial.outputs, std::mem_fn(&TrainableOutput::isEvident)))
+    losses.push_back(lossOfEach(trial.outputs));
+  auto output = llvm::find_if(trial.outputs, [&](const TrainableOutput &each) {
+    return chosen.empty() || each.name == chosen;
+  });
+  if (output != trial.outputs.end() && (output->loss == "bce" || !trial.works))
+    losses.push_back({"--loss", output->loss});
+  return losses;
+}
+
+} // namespace
+
+void printNextCommand(llvm::raw_ostream &os, const ModelCommand &lint,
+                      Words words, bool isAccepted) {
+  const frontend::ModelOptions &options = lint.options;
+  if (options.pipeline.forGpus)
+    words = withFlags(words, {"--target", "cuda"});
+  CommandTrial trial(words, Phase::train);
+  // No flag of the import or the loss helps against a fault of a later phase.
+  if (trial.works && !isAccepted)
+    return;
+  Phase last = isAccepted ? Phase::train : Phase::schedule;
+  if (!trial.isImported && trial.report.remedy.empty() &&
+      options.import.batch == 0)
+    trial = {withFlags(trial.words, {"--batch", "8"}), last};
+  if (!trial.report.remedy.empty())
+    trial = {withFlags(trial.words, trial.report.remedy), last};
+  if (!options.hasLoss && trial.report.task.empty())
+    for (const Words &loss : lossesToTry(trial, options.pipeline.output))
+      if (CommandTrial other(withFlags(trial.words, loss), last); other.works) {
+        trial = std::move(other);
+        break;
+      }
+  if (!trial.works)
+    return;
+
+  // A decoder also puts out the keys and values of all its layers.
+  constexpr size_t kMostHeads = 4;
+  if (trial.outputs.size() > 1 && llvm::count(trial.words, "--loss") < 2)
+    os << "outputs     each can have a loss and an array of its name, as in "
+       << commandOf(lossOfEach(ArrayRef(trial.outputs).take_front(kMostHeads)))
+       << '\n';
+  os << "data        " << trial.arrays << '\n';
+  Words command = withFlags({"partita", "train"}, trial.words);
+  if (lint.optionsForTraining.empty())
+    command = withFlags(command, {"--data", "data.npz"});
+  os << (isAccepted ? "next        " : "instead     ") << commandOf(command)
+     << '\n';
+}
+
+} // namespace partita::driver
