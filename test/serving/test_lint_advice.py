@@ -81,6 +81,14 @@ def test_one_number_for_each_sample():
     expect_accepted(said, "--batch", "8", "--loss", "mse")
 
 
+def test_a_decoded_number_is_no_logit():
+    net = Net(x=["N", 4])
+    net.Exp(net.linear("x", 4, 3))
+    net.save()
+    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    expect_accepted(said, "--loss", "mse")
+
+
 def test_the_command_trains():
     net = Net(x=["N", 4])
     net.Sigmoid(net.linear("x", 4, 3))

@@ -24,12 +24,39 @@ struct TrainableOutput {
   bool isEvident;
 };
 
-bool endsInSigmoid(Value value) {
-  Operation *op = value.getDefiningOp();
-  if (isa_and_nonnull<nn::ReshapeOp, nn::TransposeOp, nn::CastOp, nn::SliceOp,
-                      nn::ConcatOp>(op))
-    return llvm::all_of(op->getOperands(), endsInSigmoid);
-  return isa_and_nonnull<nn::SigmoidOp>(op);
+/// Returns the operations that compute the elements of `output`, apart from
+/// those that move them or fill in constants.
+SmallVector<Operation *> lastOperationsOf(Value output) {
+  SmallVector<Operation *> last;
+  SetVector<Value> values;
+  values.insert(output);
+  for (size_t i = 0; i < values.size(); ++i) {
+    Operation *op = values[i].getDefiningOp();
+    if (isa_and_nonnull<nn::ReshapeOp, nn::TransposeOp, nn::CastOp, nn::SliceOp,
+                        nn::ConcatOp, nn::SelectOp>(op))
+      values.insert(op->operand_begin() + (isa<nn::SelectOp>(op) ? 1 : 0),
+                    op->operand_end());
+    else if (op && !isa<nn::ConstantOp>(op))
+      last.push_back(op);
+  }
+  return last;
+}
+
+/// Returns the loss that the end of `output` calls for, or "" if it may hold
+/// logits as well as numbers.
+std::string evidentLossOf(Value output) {
+  SmallVector<Operation *> last = lastOperationsOf(output);
+  if (llvm::all_of(last, llvm::IsaPred<nn::SigmoidOp>))
+    return "bce";
+  if (softmaxAxisOf(output))
+    return "cross_entropy";
+  // Logits are not bounded, as a decoded pitch, an image or a detector's rows
+  // are.
+  bool isBounded =
+      llvm::any_of(last, llvm::IsaPred<nn::ExpOp, nn::TanhOp, nn::SoftplusOp,
+                                       nn::SqrtOp, nn::SigmoidOp>);
+  return isBounded && classifyScores(output) != Scores::probabilities ? "mse"
+                                                                      : "";
 }
 
 std::vector<TrainableOutput> trainableOutputsOf(ModuleOp module) {
@@ -51,12 +78,10 @@ std::vector<TrainableOutput> trainableOutputsOf(ModuleOp module) {
        llvm::enumerate(forward.front().getTerminator()->getOperands())) {
     if (!trained.contains(result) || nn::shapeOf(result).empty())
       continue;
-    std::string loss = endsInSigmoid(result)   ? "bce"
-                       : softmaxAxisOf(result) ? "cross_entropy"
-                                               : "mse";
+    std::string loss = evidentLossOf(result);
     outputs.push_back(
-        {forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr).str(), loss,
-         loss != "mse"});
+        {forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr).str(),
+         loss.empty() ? "mse" : loss, !loss.empty()});
   }
   return outputs;
 }
@@ -141,7 +166,8 @@ std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
   auto output = llvm::find_if(trial.outputs, [&](const TrainableOutput &each) {
     return chosen.empty() || each.name == chosen;
   });
-  if (output != trial.outputs.end() && (output->loss == "bce" || !trial.works))
+  if (output != trial.outputs.end() &&
+      ((output->isEvident && output->loss != "cross_entropy") || !trial.works))
     losses.push_back({"--loss", output->loss});
   return losses;
 }
@@ -178,6 +204,10 @@ void printNextCommand(llvm::raw_ostream &os, const ModelCommand &lint,
     os << "outputs     each can have a loss and an array of its name, as in "
        << commandOf(lossOfEach(ArrayRef(trial.outputs).take_front(kMostHeads)))
        << '\n';
+  if (!options.hasLoss && trial.report.task.empty() &&
+      !llvm::is_contained(trial.words, "--loss") && !trial.outputs.empty() &&
+      !trial.outputs.front().isEvident)
+    os << "labels      are taken for classes; for numbers, add --loss mse\n";
   os << "data        " << trial.arrays << '\n';
   Words command = withFlags({"partita", "train"}, trial.words);
   if (lint.optionsForTraining.empty())

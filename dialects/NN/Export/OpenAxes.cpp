@@ -30,7 +30,7 @@ void openAxes(onnx::GraphProto &graph, StringRef note) {
     return;
   for (onnx::ValueInfoProto &input : *graph.mutable_input())
     openAxesIf(input, [&](size_t axis) {
-      return is_contained(memberOf(listed, input.name()), Json(axis));
+      return llvm::count(memberOf(listed, input.name()), Json(axis)) > 0;
     });
   forEachGraph(graph, [&](onnx::GraphProto &each) {
     each.clear_value_info();
@@ -38,7 +38,7 @@ void openAxes(onnx::GraphProto &graph, StringRef note) {
     for (onnx::ValueInfoProto &output : *each.mutable_output())
       openAxesIf(output, [&](size_t axis) {
         const Json &axes = memberOf(listed, output.name());
-        return axes.is_null() || is_contained(axes, Json(axis));
+        return axes.is_null() || llvm::count(axes, Json(axis)) > 0;
       });
   });
 }

@@ -45,9 +45,9 @@ importGraph(const ModelFile &file, const Graph &graph,
 
 /// Calls `onFailure` if the graph is well-formed, but cannot be imported.
 static OwningOpRef<ModuleOp>
-importFile(MLIRContext &context, StringRef path, const ImportOptions &options,
+importOnce(MLIRContext &context, StringRef path, const ImportOptions &options,
            ImportReport &report,
-           function_ref<void(const Graph &)> onFailure = nullptr) {
+           llvm::function_ref<void(const Graph &)> onFailure = nullptr) {
   context.loadDialect<NNDialect, func::FuncDialect>();
   report = ImportReport();
   Reporter reporter(&context, path, report.findings);
@@ -90,11 +90,11 @@ OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
                                    [](Diagnostic &) { return success(); });
     remedy = findRemedy(context, graph, options, report,
                         [&](const ImportOptions &other, ImportReport &own) {
-                          return importFile(context, path, other, own);
+                          return importOnce(context, path, other, own);
                         });
   };
   OwningOpRef<ModuleOp> module =
-      importFile(context, path, options, report, search);
+      importOnce(context, path, options, report, search);
   if (remedy) {
     report.remedy = remedy->flags;
     emitRemark(FileLineColLoc::get(&context, path, 0, 0),
