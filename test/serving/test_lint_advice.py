@@ -73,6 +73,13 @@ def test_a_file_without_a_batch():
     expect_accepted(lint(status=1), "--shape", "x=Nx3x6x8")
 
 
+def test_a_file_that_relies_on_its_batch():
+    net = Net(x=[3, 6, 4])
+    net.linear(net.Concat(np.zeros((3, 1, 4)), "x", axis=1), 4, 2)
+    net.save()
+    expect_accepted(lint(status=1), "--batch", "3")
+
+
 def test_one_number_for_each_sample():
     net = Net(x=["N", 4])
     net.Squeeze(net.linear("x", 4, 1), [1])

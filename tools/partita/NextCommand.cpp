@@ -145,6 +145,11 @@ struct CommandTrial {
 };
 
 Words withFlags(Words words, const Words &flags) {
+  // The last of these wins anyway, but two would puzzle the reader.
+  for (const char *single : {"--batch", "--output"})
+    if (auto old = llvm::find(words, single);
+        words.end() - old >= 2 && llvm::is_contained(flags, single))
+      words.erase(old, old + 2);
   llvm::append_range(words, flags);
   return words;
 }

@@ -7,6 +7,7 @@
 
 #include "dialects/NN/Import/Remedies.h"
 
+#include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/Import/Importer.h"
 #include "dialects/NN/Import/OperatorTable.h"
 
@@ -18,10 +19,25 @@ using namespace mlir;
 namespace partita::nn::importer {
 namespace {
 
+/// True if the file imports at `batch`, and that dimension reaches an output as
+/// one of samples does.
+bool hasTrueBatch(int64_t batch, ImportOptions options, ImportAgain import) {
+  options.batch = batch;
+  ImportReport report;
+  OwningOpRef<ModuleOp> module = import(options, report);
+  if (!module)
+    return false;
+  auto forward = module->lookupSymbol<func::FuncOp>("forward");
+  BatchFactors batches(forward);
+  return any_of(forward.front().getTerminator()->getOperands(),
+                [&](Value result) { return batches.of(result).has_value(); });
+}
+
 /// Tries to map the file over the samples: at a batch of 1 if its batch is
-/// free, and else with all declared sizes as those of one sample.
-std::optional<Remedy> tryOneSample(MLIRContext &context, const Graph &graph,
-                                   ImportOptions options, ImportAgain import) {
+/// free, and else with all declared sizes as those of one sample. A file with
+/// a true fixed batch gets that instead.
+std::optional<Remedy> tryOtherBatch(MLIRContext &context, const Graph &graph,
+                                    ImportOptions options, ImportAgain import) {
   ImportReport report;
   Reporter reporter(&context, "", report.findings);
   DataInputs data =
@@ -29,6 +45,9 @@ std::optional<Remedy> tryOneSample(MLIRContext &context, const Graph &graph,
   if (reporter.failed() || options.batch == 0 || data.tracedBatch == 1)
     return std::nullopt;
   bool isFree = data.tracedBatch == 0;
+  if (std::string own = itostr(data.tracedBatch);
+      !isFree && hasTrueBatch(data.tracedBatch, options, import))
+    return Remedy{{"--batch", own}, "the file imports with --batch " + own};
   Remedy remedy{
       {},
       isFree ? "the graph works for one sample at a time, with"
@@ -209,7 +228,7 @@ std::optional<Remedy> findRemedy(MLIRContext &context, const Graph &graph,
                                  ImportAgain import) {
   if (!report.refusedResults.empty())
     if (std::optional<Remedy> remedy =
-            tryOneSample(context, graph, options, import))
+            tryOtherBatch(context, graph, options, import))
       return remedy;
   // The search takes memory for each pair of layers.
   constexpr size_t kMostNodes = 50000;

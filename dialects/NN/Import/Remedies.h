@@ -27,8 +27,8 @@ struct Remedy {
 using ImportAgain = llvm::function_ref<mlir::OwningOpRef<mlir::ModuleOp>(
     const ImportOptions &, ImportReport &)>;
 
-/// Looks for a --shape or an --output that avoids the failure in `report`. The
-/// caller hides the diagnostics of these trials.
+/// Looks for a --batch, --shape or an --output that avoids the failure in
+/// `report`. The caller hides the diagnostics of these trials.
 std::optional<Remedy> findRemedy(mlir::MLIRContext &context, const Graph &graph,
                                  const ImportOptions &options,
                                  const ImportReport &report,
