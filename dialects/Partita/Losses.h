@@ -12,10 +12,13 @@
 
 namespace partita {
 
+/// The name of a loss that is a weighted sum of terms.
+inline constexpr llvm::StringLiteral kSumOfTerms = "terms";
+
 /// True if a loss divides by the number of its terms, and not by a count that
 /// the step computes.
 inline bool isMeanOfAllTerms(llvm::StringRef loss) {
-  return !loss.starts_with("output:") && loss != "dpo";
+  return !loss.starts_with("output:") && loss != "dpo" && loss != kSumOfTerms;
 }
 
 /// False if each cross-entropy of the step is a part of the model itself.

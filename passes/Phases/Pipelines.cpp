@@ -198,6 +198,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   // Three functions of one, so that each can differ.
   AppendLossOptions loss;
   loss.loss = options.loss;
+  loss.terms = options.lossTerms;
+  loss.mustLearn = options.mustLearn;
   loss.output = options.output;
   loss.outputKind = spellingOf(options.outputKind).str();
   loss.classAxis = options.classAxis.value_or(loss.classAxis);

@@ -70,6 +70,10 @@ constexpr llvm::StringLiteral choicesOf(OutputKind) {
 struct PipelineOptions : planner::SearchOptions {
   /// cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME.
   std::string loss = "cross_entropy";
+  /// Texts of TermRule. If there are any, `loss` is kSumOfTerms.
+  std::vector<std::string> lossTerms;
+  /// Refuse a loss that is always 0, with which a program can only predict.
+  bool mustLearn = false;
   /// The model result the loss is taken of; empty: the first.
   std::string output;
   OutputKind outputKind = OutputKind::automatic;

@@ -11,11 +11,13 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Partita/Losses.h"
 #include "passes/Phases/PhaseFlags.h"
 #include "passes/Plan/Request/OptionBinder.h"
 #include "passes/Train/RuleText.h"
 #include "runtime/io/NumberList.h"
 #include "runtime/text/Quantity.h"
+#include "llvm/Support/Path.h"
 #include <cmath>
 
 using llvm::StringRef;
@@ -44,24 +46,53 @@ static bool isNumberList(const std::string &given) {
   return given.find_first_not_of("0123456789.eE+-, \t\r\n[]") == given.npos;
 }
 
+/// Terms add up, whereas a loss without a tensor replaces an earlier one.
+static std::string setLoss(StringRef given, PipelineOptions &options,
+                           bool &hasWholeLoss) {
+  std::string expected = TermRule().parse(given);
+  if (expected.empty()) {
+    options.loss = kSumOfTerms;
+    options.lossTerms.push_back(given.str());
+  } else if (isLossName(given) && given != "output:") {
+    options.loss = given;
+    hasWholeLoss = true;
+  } else {
+    return given.contains('=')
+               ? expected
+               : kLossNames.str() + ", or else TENSOR=KIND or FILE.onnx";
+  }
+  return hasWholeLoss && !options.lossTerms.empty()
+             ? "TENSOR=KIND or FILE.onnx for each of several losses"
+             : "";
+}
+
+/// A file counts by its name, so that a run can be moved.
+static std::string recordLoss(const PipelineOptions &options) {
+  std::vector<std::string> terms = options.lossTerms;
+  for (std::string &term : terms)
+    if (isLossFile(term))
+      term = llvm::sys::path::filename(term).str();
+  return terms.empty() ? options.loss : llvm::join(terms, " ");
+}
+
 static void bindLoss(CommandLine &line, PipelineOptions &options) {
-  line.option("--loss", "LOSS",
-              "cross_entropy (integer labels; the default, unless "
-              "partita-torch has "
-              "exported the model for another task), causal_lm (labels are the "
-              "next "
-              "tokens of the input), dpo (preferences between two answers), "
-              "bce (binary cross-entropy), mse, l1, "
-              "huber, or "
-              "output:NAME for an output that is the loss",
-              [&](StringRef given) {
-                options.loss = given;
-                return isLossName(given) && given != "output:"
-                           ? ""
-                           : kLossNames.data();
-              })
-      .common("cross_entropy, causal_lm, dpo, bce, mse, l1 or huber")
-      .recorded(textOf(options.loss));
+  line.option(
+          "--loss", "[TENSOR=]LOSS",
+          "cross_entropy (integer labels; the default, unless the output is "
+          "one probability or partita-torch has exported the model for another "
+          "task), causal_lm (labels are the next tokens of the input), dpo "
+          "(preferences between two answers), bce (binary cross-entropy), mse, "
+          "l1, huber, or output:NAME for an output that is the loss. "
+          "TENSOR=LOSS[:WEIGHT] and FILE.onnx, a graph that computes a loss, "
+          "may be repeated and add up",
+          [&options, hasWholeLoss = std::make_shared<bool>()](StringRef given) {
+            return setLoss(given, options, *hasWholeLoss);
+          })
+      .repeatable()
+      .naming(CommandLine::Path::input,
+              [](const std::string &given) { return !isLossFile(given); })
+      .common("cross_entropy, causal_lm, bce, mse, ... or FILE.onnx")
+      .recorded([&] { return recordLoss(options); });
   line.text("--output", "NAME",
             "the output, inner tensor or node that feeds the loss (default: "
             "the first output)",

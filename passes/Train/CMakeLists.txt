@@ -13,9 +13,11 @@ partita_add_passes(Train
   FreezeParameters.cpp
   JoinPads.cpp
   LinearLayers.cpp
+  LossSum.cpp
   MixedPrecision.cpp
   Modes.cpp
   OptimizerChoice.cpp
+  OutputLoss.cpp
   Parameters.cpp
   PreferenceLoss.cpp
   Probabilities.cpp

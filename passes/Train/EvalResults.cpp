@@ -32,15 +32,6 @@ Value partita::meanFrom(OpBuilder &builder, Location loc, Value x,
                                   1.0 / std::max<int64_t>(count, 1));
 }
 
-void partita::addResult(func::FuncOp function, Value value, StringRef name) {
-  Builder builder(function.getContext());
-  unsigned index = function.getNumResults();
-  function.front().getTerminator()->insertOperands(index, value);
-  function.insertResult(index, value.getType(),
-                        builder.getDictionaryAttr(builder.getNamedAttr(
-                            kNameAttr, builder.getStringAttr(name))));
-}
-
 //===----------------------------------------------------------------------===//
 // Numbers of a batch
 //===----------------------------------------------------------------------===//
@@ -107,14 +98,53 @@ SampleTerms partita::takeApartBySample(OpBuilder &builder, Location loc,
            below = withoutFactors(divisor);
     ReduceOp values = sumOverSamples(above.value, batch),
              divisors = sumOverSamples(below.value, batch);
-    if (values && divisors)
-      return {bySample(values, whole.factor * above.factor),
-              bySample(divisors, below.factor)};
+    if (values && divisors) {
+      // Divisors are plain sums, so that those of unequal batches add up.
+      double unit = 1 / (divisors.getScale().convertToDouble() * double(batch));
+      return {
+          bySample(values, unit * whole.factor * above.factor / below.factor),
+          bySample(divisors, unit)};
+    }
   }
   Value mean = meanFrom(builder, loc, simplify::withoutReshapes(number), 0);
   return {builder.create<BroadcastOp>(
               loc, tensorType(mean).clone(ArrayRef(batch)), mean),
           /*divisors=*/{}, /*isOfBatch=*/true};
+}
+
+/// Returns a number for each sample whose mean is `number`, or null.
+static Value spreadOverSamples(OpBuilder &builder, Location loc, Value number,
+                               int64_t batch) {
+  number = simplify::withoutReshapes(number);
+  if (tensorType(number).getNumElements() != 1)
+    return {};
+  auto isFixed = [](Value x) { return argumentsBehind(x).empty(); };
+  Type type = tensorType(number).clone(ArrayRef(batch));
+  if (isFixed(number))
+    return builder.create<BroadcastOp>(loc, type,
+                                       reshaped(builder, loc, number, {}));
+  Operation *op = number.getDefiningOp();
+  bool isLinear =
+      isa_and_nonnull<AddOp, SubOp, NegOp>(op) ||
+      (isa_and_nonnull<MulOp>(op) && isFixed(op->getOperand(0))) ||
+      (isa_and_nonnull<MulOp, DivOp>(op) && isFixed(op->getOperand(1)));
+  if (!isLinear)
+    return sumOverSamples(number, batch)
+               ? takeApartBySample(builder, loc, number, batch).values
+               : Value();
+  SmallVector<Value> operands;
+  for (Value operand : op->getOperands())
+    if (!operands.emplace_back(spreadOverSamples(builder, loc, operand, batch)))
+      return {};
+  return builder.create(loc, op->getName().getIdentifier(), operands, type)
+      ->getResult(0);
+}
+
+SampleTerms partita::takeApartTerm(OpBuilder &builder, Location loc,
+                                   Value number, int64_t batch) {
+  if (Value values = spreadOverSamples(builder, loc, number, batch))
+    return {values};
+  return takeApartBySample(builder, loc, number, batch);
 }
 
 static Value asFloats(OpBuilder &builder, Location loc, Value x, Type type) {
@@ -128,7 +158,11 @@ void partita::addMetric(func::FuncOp eval, StringRef name, Value number,
   Location loc = builder.getUnknownLoc();
   if (!isa<FloatType>(tensorType(number).getElementType()))
     number = asFloats(builder, loc, number, builder.getF32Type());
-  SampleTerms terms = takeApartBySample(builder, loc, number, batch);
+  addMetric(eval, name, takeApartTerm(builder, loc, number, batch));
+}
+
+void partita::addMetric(func::FuncOp eval, StringRef name,
+                        const SampleTerms &terms) {
   addResult(eval, terms.values, (sums::kMetric + name).str());
   if (terms.divisors)
     addResult(eval, terms.divisors, (sums::kDivisor + name).str());

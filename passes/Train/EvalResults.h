@@ -13,7 +13,7 @@
 #ifndef PARTITA_PASSES_TRAIN_EVALRESULTS_H
 #define PARTITA_PASSES_TRAIN_EVALRESULTS_H
 
-#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "dialects/NN/IR/Signature.h"
 
 namespace partita {
 
@@ -24,11 +24,9 @@ mlir::Value reshaped(mlir::OpBuilder &builder, mlir::Location loc,
 mlir::Value meanFrom(mlir::OpBuilder &builder, mlir::Location loc,
                      mlir::Value x, int64_t first);
 
-void addResult(mlir::func::FuncOp function, mlir::Value value,
-               llvm::StringRef name);
-
 /// One number of a batch is the mean of `values`, or else their sum divided by
-/// that of `divisors`. Both have an element for each sample.
+/// that of `divisors`. Both have an element for each sample, which does not
+/// depend on the size of the batch in a quotient.
 struct SampleTerms {
   mlir::Value values, divisors = {};
   /// True if the number could not be taken apart, and each sample repeats it.
@@ -37,6 +35,12 @@ struct SampleTerms {
 SampleTerms takeApartBySample(mlir::OpBuilder &builder, mlir::Location loc,
                               mlir::Value number, int64_t batch);
 
+/// Also takes apart sums and differences of such numbers, as `1 - mean(x)`.
+SampleTerms takeApartTerm(mlir::OpBuilder &builder, mlir::Location loc,
+                          mlir::Value number, int64_t batch);
+
+void addMetric(mlir::func::FuncOp eval, llvm::StringRef name,
+               const SampleTerms &terms);
 /// Makes `eval` return the terms of a scalar output of the model.
 void addMetric(mlir::func::FuncOp eval, llvm::StringRef name,
                mlir::Value number, int64_t batch);

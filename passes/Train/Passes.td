@@ -319,6 +319,11 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     For dpo, the arguments `pairs` and `reference_log_ratios` follow the labels,
     and the loss is a mean over the pairs of answers in the packed rows.
 
+    With `terms`, each result's labels are an argument of its name. `@step`
+    returns the weighted sum, and writes each term to a variable for the log.
+    The terms are metrics of `@eval`, whose `losses` repeat the first;
+    the runtime adds them up by the setting `term-weights`.
+
     For a segmentation `@eval` also counts, by sample and class, the positions
     that are predicted, actual and both (`classes:...`).
 
@@ -371,7 +376,11 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     Option<"huberDelta", "huber-delta", "double", "1.0",
            "the error from which huber is linear">,
     Option<"dpoBeta", "dpo-beta", "double", "0.1",
-           "the factor of the rewards of dpo">
+           "the factor of the rewards of dpo">,
+    ListOption<"terms", "terms", "std::string",
+               "RESULT=KIND[:WEIGHT]; their sum replaces loss and output">,
+    Option<"mustLearn", "must-learn", "bool", "false",
+           "refuse a loss that is always 0, rather than warn">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }

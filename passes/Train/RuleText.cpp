@@ -8,6 +8,9 @@
 #include "passes/Train/RuleText.h"
 #include "dialects/Partita/Losses.h"
 #include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/Path.h"
+#include <cmath>
+#include <set>
 
 using namespace mlir;
 
@@ -69,6 +72,54 @@ std::string DropoutRule::parse(StringRef text) {
     std::tie(pattern, text) = text.rsplit('=');
   bool isRate = !text.getAsDouble(rate) && rate >= 0 && rate < 1;
   return isRate ? "" : "[PATTERN=]RATE with a rate from 0 to below 1";
+}
+
+bool isLossFile(StringRef loss) { return loss.ends_with_insensitive(".onnx"); }
+
+std::string TermRule::parse(StringRef text) {
+  if (isLossFile(text)) {
+    *this = {llvm::sys::path::filename(text), kMean, text};
+    return "";
+  }
+  std::tie(tensor, text) = text.rsplit('=');
+  StringRef number;
+  std::tie(kind, number) = text.split(':');
+  bool hasWeight =
+      kind == text || (!number.getAsDouble(weight) && weight >= 0 &&
+                       std::isfinite(float(weight)));
+  if (!tensor.empty() && hasWeight &&
+      llvm::is_contained<StringRef>(
+          {"cross_entropy", "bce", "mse", "l1", "huber", kMean}, kind))
+    return "";
+  return "TENSOR=KIND or TENSOR=KIND:WEIGHT, such as boxes=l1:0.5, with the "
+         "kind cross_entropy, bce, mse, l1, huber or mean and a weight not "
+         "below 0";
+}
+
+SmallVector<TermRule> parseTerms(ArrayRef<std::string> texts) {
+  SmallVector<TermRule> rules;
+  for (StringRef text : texts)
+    if (TermRule rule; rule.parse(text).empty())
+      rules.push_back(rule);
+  return rules;
+}
+
+std::string checkTerms(ArrayRef<std::string> texts) {
+  std::set<std::pair<StringRef, StringRef>> seen;
+  double weights = 0;
+  for (const std::string &text : texts) {
+    TermRule rule;
+    if (std::string expected = rule.parse(text); !expected.empty())
+      return (Twine("--loss: found '") + text + "', expected " + expected)
+          .str();
+    if (!seen.emplace(rule.tensor, rule.kind).second)
+      return "--loss '" + text +
+             "' repeats the name of an earlier term; give each once";
+    weights += rule.weight;
+  }
+  return texts.empty() || weights > 0 ? ""
+                                      : "all terms of --loss have the weight "
+                                        "0, so the loss is always 0; raise one";
 }
 
 bool isLossName(StringRef loss) {

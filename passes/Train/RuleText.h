@@ -50,6 +50,27 @@ struct DropoutRule {
   std::string parse(llvm::StringRef text);
 };
 
+/// TENSOR=KIND, TENSOR=KIND:WEIGHT or FILE.onnx
+struct TermRule {
+  /// The tensor of this kind is a loss already.
+  static constexpr llvm::StringLiteral kMean = "mean";
+
+  /// The loss of a file is the result that has the file's name.
+  llvm::StringRef tensor, kind, file;
+  double weight = 1;
+
+  std::string parse(llvm::StringRef text);
+};
+
+bool isLossFile(llvm::StringRef loss);
+inline bool isLossTerm(llvm::StringRef loss) {
+  return TermRule().parse(loss).empty();
+}
+/// Leaves out the texts that are no terms.
+llvm::SmallVector<TermRule> parseTerms(llvm::ArrayRef<std::string> texts);
+/// Returns what is wrong with the terms taken together, or "".
+std::string checkTerms(llvm::ArrayRef<std::string> texts);
+
 /// The built-in losses, and output:NAME.
 inline constexpr llvm::StringLiteral kLossNames =
     "cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME";

@@ -10,6 +10,7 @@
 #include "data/Description.h"
 #include "data/Tokens.h"
 #include "io/File.h"
+#include "io/Settings.h"
 #include "text/PreferenceNames.h"
 
 #include <algorithm>
@@ -19,6 +20,19 @@ using namespace partita;
 static std::string describeShards(const ArrayShards &shards) {
   return "'" + shards[0].name + "'" +
          (shards.size() > 1 ? " to '" + shards.back().name + "'" : "");
+}
+
+/// Returns the input of a loss's terms that the array "labels" can only be
+/// meant for, although it has another name, or null.
+static const Input *onlyLabelsOfTerms(const Program &program) {
+  const Input *found = nullptr;
+  for (const Input &input : program.inputs) {
+    if (input.tensor.name == "labels" || (found && input.isLabel))
+      return nullptr;
+    if (input.isLabel)
+      found = &input;
+  }
+  return hasLossTerms(program) ? found : nullptr;
 }
 
 ArrayData::ArrayData(const DataRequest &request, DataSet &data)
@@ -46,6 +60,8 @@ NameList ArrayData::arrayNames(bool onlyRequired) const {
   for (const Input &input : program.inputs)
     if (!onlyRequired || request.needs(input))
       names.push_back(arrayOf(input));
+  if (!onlyRequired && onlyLabelsOfTerms(program))
+    names.emplace_back("labels");
   if (!onlyRequired && !program.tokenInput.empty())
     names.push_back(kAttentionMask);
   for (const char *name : {kSampleLengths, dpo::kPairs})
@@ -58,6 +74,8 @@ ArrayShards ArrayData::shardsOf(const Input &input) {
   if (has(input) || !request.needs(input) ||
       request.options.arrayNames.count(arrayNameOf(program, input)))
     return files.open(arrayOf(input));
+  if (&input == onlyLabelsOfTerms(program) && files.has("labels"))
+    return files.open("labels");
   // An array needs no name where nothing else can be meant.
   bool isOnlyChoice = !isFolder(request.path()) &&
                       files.unnamed().size() == 1 &&

@@ -10,6 +10,7 @@ partita_add_runtime_library(PartitaRuntimeData
   ArrayFiles.cpp
   ArraySource.cpp
   ClassNames.cpp
+  ClassNumbering.cpp
   DataOptions.cpp
   Description.cpp
   EntryData.cpp

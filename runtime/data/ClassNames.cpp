@@ -19,9 +19,7 @@
 
 using namespace partita;
 
-namespace {
-
-std::string plainClassName(const std::string &name) {
+std::string partita::plainClassName(const std::string &name) {
   std::string plain = lowerCase(withoutTypography(name));
   const std::string ideographicStop = "\u3002";
   if (std::size_t at = plain.rfind(ideographicStop);
@@ -30,6 +28,8 @@ std::string plainClassName(const std::string &name) {
   plain.erase(plain.find_last_not_of(". ") + 1);
   return plain;
 }
+
+namespace {
 
 /// A character with the marks that combine with it.
 struct Grapheme {

@@ -12,6 +12,9 @@
 
 namespace partita {
 
+/// Returns a name in lower case, without typography and a final full stop.
+std::string plainClassName(const std::string &name);
+
 /// Returns two of the names that differ only in case, width, a final full stop
 /// or the Unicode form of their accents, or none.
 NameList findTwoSpellings(const NameList &names);

@@ -166,6 +166,11 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
   using Crop = ImageOptions::Crop;
   ImageOptions &images = options.images;
   line.heading("Images and volumes");
+  addChoice(line, "--class-order",
+            "how class directories are numbered: as the model names its "
+            "classes or as the numbers they are, where that fits (default "
+            "auto), or always by their sorted names",
+            options.sortsClasses, {{"auto", false}, {"sorted", true}});
   line.custom({"--resize", "SIZE",
                "scale the shorter side to N, or both to HxW (default: just "
                "cover the input)",

@@ -61,6 +61,11 @@ struct DataOptions {
   std::int64_t checkedBytes = kQuickCheck;
   bool allowsNonFinite = false;
 
+  /// Number class directories by their order, whatever their names mean.
+  bool sortsClasses = false;
+  /// The kClassesNote of the weights that the run starts or resumes from.
+  std::string trainedClasses;
+
   ImageOptions images;
   /// Threads of each rank that decode images; 0: by the number of cores.
   int threads = 0;

@@ -7,7 +7,7 @@
 
 #include "data/ImageData.h"
 
-#include "data/ImageFolder.h"
+#include "data/ClassNumbering.h"
 #include "data/ImageSource.h"
 #include "decode/ImageFile.h"
 #include "io/ArrayView.h"
@@ -61,36 +61,36 @@ std::optional<ImageFolder> trainingTreeOf(const DataRequest &request) {
 std::vector<std::int64_t> numberClasses(const DataRequest &request,
                                         const Input &labels,
                                         const ImageFolder &folder,
-                                        NameList &notes) {
+                                        DataSet &data) {
   if (folder.classes().empty())
     throw Error("the images of '" + folder.root() +
                 "' have no labels, expected a directory for each class");
   std::optional<ImageFolder> training = trainingTreeOf(request);
   const ImageFolder &numbered = training ? *training : folder;
-  const NameList &names = numbered.classes();
-  auto count = std::int64_t(names.size());
-  std::string found = "'" + numbered.root() + "' has " + std::to_string(count) +
-                      " classes (" + quoteNames(names) + ")";
-  std::string ofModel = ", and the model has " + std::to_string(labels.limit);
-  if (labels.limit > 0 && count > labels.limit)
-    throw Error(found + ofModel);
-  if (count < labels.limit && request.isHeldOut() &&
-      request.options.path.empty() && numbered.root() == folder.root())
-    throw Error(
-        found + ofModel +
-        ", so their numbers are unknown; name the training images with --data");
-  if (numbered.root() == folder.root())
-    notes.push_back(found + ", numbered from 0" +
-                    (count < labels.limit ? ofModel : ""));
-  std::vector<std::int64_t> numbers;
-  for (const std::string &name : folder.classes()) {
-    auto place = std::lower_bound(names.begin(), names.end(), name);
-    if (place == names.end() || *place != name)
-      throw Error("'" + joinPath(folder.root(), name) +
-                  "' is no class of the training data: " + found);
-    numbers.push_back(place - names.begin());
+  ClassNumbering numbering(request, labels, numbered);
+  if (numbered.root() == folder.root()) {
+    if (numbering.dependsOnMissingClasses() && labels.limit > 0 &&
+        request.isHeldOut() && request.options.path.empty())
+      throw Error(numbering.describe() + ", so their numbers are unknown; name "
+                                         "the training images with --data");
+    // Several terms of a loss may take the classes.
+    if (data.description.count(kClassesNote) == 0)
+      numbering.explain(data);
   }
-  return numbers;
+  data.description[kClassesNote] = dumpJson(numbering.names());
+  return numbering.labelsOf(folder);
+}
+
+/// True if an input takes the class of an image. Of several terms of a loss,
+/// only those can that have the same classes.
+bool takesClass(const Program &program, const Input &input) {
+  return isTarget(program, input) &&
+         elementsOf(sampleDims(input.tensor.dims)) == 1 &&
+         std::none_of(program.inputs.data(), &input, [&](const Input &other) {
+           return other.isLabel && (other.tensor.type != input.tensor.type ||
+                                    (other.limit != input.limit &&
+                                     other.limit > 0 && input.limit > 0));
+         });
 }
 
 /// Hosts compare these, since an empty directory changes the labels of the
@@ -143,14 +143,12 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
       data.notes.push_back(
           data.name + " has " + std::to_string(data.samples) + " images" +
           (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));
-    } else if (isTarget(program, input) &&
-               elementsOf(sampleDims(tensor.dims)) == 1) {
+    } else if (takesClass(program, input)) {
       std::vector<std::int64_t> numbers =
-          numberClasses(request, input, *folder, data.notes);
+          numberClasses(request, input, *folder, data);
       data.arrays.push_back(labelsOfDirectories(*folder, numbers));
       data.sources[i] =
           std::make_unique<ClassSource>(folder, numbers, tensor.type);
-      data.description[kClassesNote] = dumpJson(folder->classes());
     } else {
       throw Error(
           data.name +

@@ -17,6 +17,7 @@
 #include "data/FileNames.h"
 #include "data/Sequences.h"
 #include "io/ArrayView.h"
+#include "io/Settings.h"
 #include "trace/RankLog.h"
 
 #include <algorithm>
@@ -159,7 +160,7 @@ bool partita::takesPackedRows(const Program &program) {
 const Input *partita::ignorableLabels(const Program &program) {
   for (const Input &input : program.inputs)
     if (input.isLabel && input.ignoreIndex && input.tensor.type == DType::i64)
-      return &input;
+      return hasLossTerms(program) ? nullptr : &input;
   return nullptr;
 }
 

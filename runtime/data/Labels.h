@@ -31,7 +31,8 @@ inline constexpr const char *kSampleLengths = "sample_lengths";
 /// Whether the model takes rows that hold several samples.
 bool takesPackedRows(const Program &program);
 
-/// The program's labels if some of them may be ignored, else null.
+/// The program's labels if the runtime has to count the ignored ones, else
+/// null.
 const Input *ignorableLabels(const Program &program);
 
 /// Whether an input is the labels of a causal language model. They are computed

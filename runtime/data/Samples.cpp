@@ -8,6 +8,7 @@
 #include "data/Samples.h"
 
 #include "io/File.h"
+#include "io/Settings.h"
 
 using namespace partita;
 
@@ -39,8 +40,9 @@ std::string partita::arrayNameOf(const Program &program, const Input &input) {
   int labels = 0;
   for (const Input &other : program.inputs)
     labels += other.isLabel;
-  return input.isLabel && labels == 1 ? "labels"
-                                      : fileNameOf(input.tensor.name);
+  return input.isLabel && labels == 1 && !hasLossTerms(program)
+             ? "labels"
+             : fileNameOf(input.tensor.name);
 }
 
 std::string partita::describeSamples(const Tensor &tensor) {

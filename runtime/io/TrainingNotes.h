@@ -26,14 +26,27 @@ inline constexpr char kOpenAxesNote[] = "open_axes";
 inline constexpr char kStepNote[] = "step";
 /// The rate of --lora-dropout.
 inline constexpr char kLoraDropoutNote[] = "lora_dropout";
+/// The JSON that lets the export repeat what --num-labels has done to the
+/// model. The compiler passes it on as a setting of the same name.
+inline constexpr char kNewHeadNote[] = "new_head";
 
-// These two are among the settings that the compiler gives a program.
+/// A step writes each term of its loss to a variable whose name begins so.
+inline constexpr char kLossTermPrefix[] = "loss term ";
+
+// These are among the settings that the compiler gives a program.
 
 /// The output that the loss takes for logits, although it may hold
 /// probabilities.
 inline constexpr char kAssumedLogitsSetting[] = "assumed-logits";
 /// Present if the program trains other tensors than releases up to 0.2.0 did.
 inline constexpr char kRolesByUseSetting[] = "roles-by-use";
+/// The names of the classes in the model's file, as in kClassesNote.
+inline constexpr char kClassNamesSetting[] = "class-names";
+/// Present if the loss is a sum of terms: JSON with the weight of each
+/// metric that is one.
+inline constexpr char kTermWeightsSetting[] = "term-weights";
+/// The checksums of the files of --loss.
+inline constexpr char kLossFilesSetting[] = "--loss FILE";
 
 } // namespace partita
 

@@ -17,7 +17,6 @@ partita_add_runtime_library(PartitaRuntimeTrain
   CodedMean.cpp
   DilocoSync.cpp
   Evaluation.cpp
-  ExpertLoad.cpp
   ForwardBatches.cpp
   FragmentShards.cpp
   GossipSync.cpp
@@ -53,6 +52,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Scores.cpp
   SelfCheck.cpp
   SiteState.cpp
+  StepMetrics.cpp
   StepPlan.cpp
   StepRunner.cpp
   Supervisor.cpp

@@ -120,7 +120,7 @@ std::unique_ptr<Callback> makeBalance(RankContext &run);
 std::unique_ptr<Callback> makeCallerInspection(RankContext &run);
 std::unique_ptr<Callback> makeCheckpointing(RankContext &run);
 std::unique_ptr<Callback> makeEvaluation(RankContext &run);
-std::unique_ptr<Callback> makeExpertLoad(RankContext &run);
+std::unique_ptr<Callback> makeStepMetrics(RankContext &run);
 std::unique_ptr<Callback> makeGradientInspection(RankContext &run);
 std::unique_ptr<Callback> makeLogging(RankContext &run);
 std::unique_ptr<Callback> makeLogitsCheck(RankContext &run);

@@ -112,16 +112,6 @@ private:
 
 } // namespace
 
-/// Where a model's own loss is a quotient, both its terms come multiplied by
-/// their number, which differs between entries.
-static double factorOfTerms(const Program &program) {
-  for (const auto &[flag, value] : program.settings)
-    if (flag == "--loss" && value.rfind("output:", 0) == 0 &&
-        program.evalWeights)
-      return double(elementsOf(program.evalWeights->dims));
-  return 1;
-}
-
 void Evaluation::evaluate() {
   enum Sum {
     losses,
@@ -146,13 +136,12 @@ void Evaluation::evaluate() {
       return tensor ? countedValuesOf(run, *tensor, counting)
                     : std::vector<float>();
     };
-    const double unit = factorOfTerms(first) / factorOfTerms(program);
     for (float loss : valuesOf(program.evalLoss)) {
-      sums[losses] += unit * loss;
+      sums[losses] += loss;
       ++sums[positions];
     }
     for (float weight : valuesOf(program.evalWeights))
-      sums[weights] += unit * weight;
+      sums[weights] += weight;
     for (float hit : valuesOf(program.evalCorrect))
       sums[hits] += hit;
     for (float entropy : valuesOf(program.evalCrossEntropy))
@@ -165,7 +154,7 @@ void Evaluation::evaluate() {
       if (std::vector<float> values = valuesOf(program.evalSums[i]);
           !values.empty())
         scores.add(i, tileOf(program, program.evalSums[i], run.world.rank),
-                   values, program.inputBatch());
+                   values);
   };
   forEachBatch(run, run.job.evaluation, "eval", &RankProgram::eval,
                batchesPerMeeting(program), add);
@@ -196,6 +185,7 @@ void Evaluation::evaluate() {
   if (options.topK > 0)
     result.topKAccuracy = sums[topKHits] / labels;
   result.scores = scores.finish(run.world, result.samples);
+  result.loss = result.scores.sumOfTerms.value_or(result.loss);
   if (options.asksForMetrics)
     addCallersMetrics(result);
   if (run.signal)

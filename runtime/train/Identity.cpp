@@ -10,6 +10,7 @@
 #include "data/Preferences.h"
 #include "data/PythonDataset.h"
 #include "io/Digest.h"
+#include "io/TrainingNotes.h"
 
 #include <algorithm>
 #include <numeric>
@@ -98,7 +99,8 @@ static std::string digestOfEvaluation(const Program &program,
     digest.add(metric.name + (metric.isMaximized ? ":max" : ":min"));
   for (const char *flag :
        {"--loss", "--output", "--output-kind", "--class-axis", "--ignore-index",
-        "--label-smoothing", "--class-weights", "--huber-delta", "--dpo-beta"})
+        "--label-smoothing", "--class-weights", "--huber-delta", "--dpo-beta",
+        kLossFilesSetting})
     if (auto found = settings.find(flag); found != settings.end())
       digest.add(found->first + found->second);
   return digest.str();
@@ -111,6 +113,8 @@ RunIdentity partita::identifyRun(const Entries &entries, const Options &options,
   RunIdentity identity;
   identity.lr = options.lr;
   identity.settings = {program.settings.begin(), program.settings.end()};
+  // The weights have these names, of which there may be thousands.
+  identity.settings.erase(kClassNamesSetting);
   identity.startWeights = model.startDigest();
   identity.modelWeights = model.ownDigest();
   identity.data = digestsOfData(entries[training.entry], training);

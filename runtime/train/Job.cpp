@@ -50,6 +50,8 @@ void Job::openInputs(const std::string &serverName,
         /*hasOtherHosts=*/ranksOnMachine < program.ranks(),
         options.evaluates() || !options.predict.empty());
   values.emplace(program, options.weights, needs);
+  if (!checkpoints.resumed && values->chosenFile())
+    options.data.trainedClasses = values->chosenFile()->metadata(kClassesNote);
   if (options.trains()) {
     if (!options.schedule.table.empty())
       scheduleTable = {options.schedule.table, program.scheduleColumns};
@@ -153,7 +155,7 @@ static safetensors::Metadata trainingNotesOf(const Program &program,
   for (const auto &[flag, value] : program.settings)
     if (flag == "--lora-dropout")
       notes[kLoraDropoutNote] = value;
-    else if (flag == kOpenAxesNote)
+    else if (flag == kOpenAxesNote || flag == kNewHeadNote)
       notes[flag] = value;
   return notes;
 }
@@ -215,11 +217,20 @@ void Job::describe(const std::string &digests) {
     std::fprintf(stderr, "warning: %s\n", warning.c_str());
 }
 
+/// A resumed run numbers its classes as it began.
+static std::string classesOf(const RunCheckpoints &checkpoints) {
+  const auto &reader = checkpoints.reader;
+  return reader && reader->parameters
+             ? reader->parameters->metadata(kClassesNote)
+             : "";
+}
+
 void Job::openForThreads() {
   ranksOnMachine = program.ranks();
   checkRoomForOffloading(program, /*world=*/nullptr);
   checkOutputs(options, program);
   checkpoints = openCheckpoints(options, program);
+  options.data.trainedClasses = classesOf(checkpoints);
   openInputs(SampleServer::newName());
   for (DataSet *data : {&training, &evaluation})
     divideData(*data, /*rank=*/0, [](const std::string &line) { return line; });
@@ -315,6 +326,7 @@ void Job::openTogether(World &world, const Launch &launch,
                              : "");
   if (world.rank != 0 && !text.empty())
     checkpoints.resumed = {"", parseCheckpointIndex(text, kIndexFile)};
+  options.data.trainedClasses = agreeOnText(world, classesOf(checkpoints));
   // A stage needs only its own weights. Rank 0 saves the frozen ones of all.
   bool hasStages = !program.placement.empty();
   VariableFilter needs;

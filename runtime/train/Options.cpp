@@ -319,6 +319,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
             Path::outputFile);
   line.toggle("--grad-norm", "add the global gradient norm to --metrics",
               o.gradientNorm);
+  line.integer("--loss-terms-every", "N",
+               "add the terms of the loss to --metrics every N steps and after "
+               "the last; 0 for never (default 10)",
+               o.lossTermsEvery, 0);
   line.integer("--expert-load-every", "N",
                "add the tokens of each expert to --metrics every N steps and "
                "after the last; 0 for never (default 10)",

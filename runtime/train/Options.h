@@ -72,7 +72,7 @@ struct Options {
   /// Both are 0 for none.
   std::int64_t evalEvery = 0, topK = 0;
   /// Steps between two lines on the load of experts; 0 for none.
-  std::int64_t expertLoadEvery = 10;
+  std::int64_t expertLoadEvery = 10, lossTermsEvery = 10;
   bool evalsEachEpoch = false;
   std::string keepBest;
   BestMetric bestMetric;

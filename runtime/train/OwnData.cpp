@@ -90,7 +90,7 @@ OwnData::OwnData(const Program &program, DataSet &data, int rank,
   if (owners.size() > 1 &&
       (readsAll || std::int64_t(places) != program.globalBatch))
     refuse("the model's loss reads the whole batch in each micro-step; leave "
-           "out --micro-batch, or give a --loss");
+           "out --micro-batch, or give one built-in --loss");
   // No site can count the labels of the others ahead of the run.
   data.labelsVary = true;
 }

@@ -22,7 +22,7 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   Callbacks callbacks;
   for (auto make :
        {makeLogitsCheck, makeGradientInspection, makeMixing, makeBalance,
-        makeTraceFile, makeReplicaChecks, makeExpertLoad, makeEvaluation,
+        makeTraceFile, makeReplicaChecks, makeStepMetrics, makeEvaluation,
         makeLogging, makeCallerInspection, makeReference, makeCheckpointing})
     callbacks.push_back(make(run));
   return callbacks;

@@ -147,6 +147,18 @@ void Metrics::consensus(std::int64_t step, double distance) {
   line(std::move(figures));
 }
 
+void Metrics::lossTerms(
+    std::int64_t step,
+    const std::vector<std::pair<std::string, double>> &terms) {
+  Json figures = {{"terms_after_step", step}};
+  for (const auto &[given, value] : terms) {
+    // The key loss_scale keeps its meaning.
+    std::string key = given == "scale" ? "loss_output_scale" : "loss_" + given;
+    add(figures, key, "train/" + key, step, value);
+  }
+  line(std::move(figures));
+}
+
 void Metrics::expertLoad(std::int64_t step, const std::vector<Load> &layers) {
   Json figures = {{"expert_load_after_step", step}};
   double imbalance = 0;

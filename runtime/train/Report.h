@@ -61,6 +61,9 @@ public:
 
   void consensus(std::int64_t step, double distance);
 
+  void lossTerms(std::int64_t step,
+                 const std::vector<std::pair<std::string, double>> &terms);
+
   /// The tokens that each expert of a layer has got in one step.
   struct Load {
     std::string layer;

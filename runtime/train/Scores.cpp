@@ -8,10 +8,13 @@
 #include "train/Scores.h"
 
 #include "data/Samples.h"
+#include "io/Json.h"
+#include "io/Settings.h"
 #include "text/EvalSums.h"
 
 #include <cmath>
 #include <cstring>
+#include <nlohmann/json.hpp>
 
 using namespace partita;
 
@@ -31,17 +34,11 @@ ScoreSums::ScoreSums(const Program &program) : program(program) {
 }
 
 void ScoreSums::add(std::size_t number, const Tile &tile,
-                    const std::vector<float> &values, std::int64_t batch) {
-  // Both terms of a quotient come multiplied by the size of their batch.
-  const std::string &name = program.evalSums[number].name;
-  const bool isOfQuotient =
-      !find(sums::kDivisor + name.substr(name.find(':') + 1)).empty();
-  const double unit =
-      isOfQuotient ? double(program.inputBatch()) / double(batch) : 1;
+                    const std::vector<float> &values) {
   std::int64_t first = tile.start.size() > 1 ? tile.start[1] : 0;
   std::size_t width = sampleTile(tile).elements();
   for (std::size_t i = 0; i < values.size(); ++i)
-    columns[number][first + i % width] += unit * values[i];
+    columns[number][first + i % width] += values[i];
 }
 
 std::vector<double> ScoreSums::find(const std::string &name) const {
@@ -59,14 +56,26 @@ Scores ScoreSums::finish(World &world, std::int64_t samples) {
 
 Scores ScoreSums::scores(std::int64_t samples) const {
   Scores scores;
+  Json weights;
+  if (parseJson(settingOf(program, kTermWeightsSetting), weights))
+    weights = Json();
   for (std::size_t i = 0; i < columns.size(); ++i) {
     const std::string &result = program.evalSums[i].name;
     if (result.rfind(sums::kMetric, 0) != 0)
       continue;
     std::string name = result.substr(std::strlen(sums::kMetric));
     std::vector<double> divisor = find(sums::kDivisor + name);
-    scores.own.emplace_back(
-        name, columns[i][0] / (divisor.empty() ? double(samples) : divisor[0]));
+    double count = divisor.empty() ? double(samples) : divisor[0];
+    double value = columns[i][0] / count;
+    const Json &weight = memberOf(weights, name);
+    // A single term would only repeat the loss.
+    if (!weight.is_number() || weights.size() > 1)
+      scores.own.emplace_back(name, value);
+    // A term whose labels are all ignored adds nothing.
+    if (weight.is_number())
+      scores.sumOfTerms =
+          scores.sumOfTerms.value_or(0) +
+          (weight == 0 || count == 0 ? 0 : weight.get<double>() * value);
   }
   if (std::vector<double> fractions = find(sums::kFractions);
       !fractions.empty() && fractions[0] > 0)

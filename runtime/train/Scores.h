@@ -17,6 +17,8 @@ namespace partita {
 struct Scores {
   /// These are the model's scalar outputs, by name.
   std::vector<std::pair<std::string, double>> own;
+  /// The loss, if it has terms. Each is a mean over its own labels.
+  std::optional<double> sumOfTerms;
   /// A segmentation has these for each class. They are NaN for one that is
   /// neither in the labels nor predicted.
   std::vector<double> dice, iou;
@@ -40,7 +42,7 @@ public:
 
   /// Adds the rows of `values`, which lie in a `tile` of the sum `number`.
   void add(std::size_t number, const Tile &tile,
-           const std::vector<float> &values, std::int64_t batch);
+           const std::vector<float> &values);
   /// All ranks call this after the last of `samples`.
   Scores finish(World &world, std::int64_t samples);
   /// Returns the scores of the sums as they are.

@@ -26,6 +26,7 @@ OPTIONS = {
         "--loss l1",
         "--loss huber --huber-delta 2.5",
         "--loss bce --output-kind logits",
+        "--loss penalty.onnx --loss logits=l1 --loss logits=mse:0.5",
         "--loss output:means",
         "--loss output:in_batch",
         "--loss output:symmetric",
@@ -196,6 +197,7 @@ IRRELEVANT = {
     "--shape": "fixes a shape",
     "--set-input": "makes a constant, which is like the others",
     "--output-kind": "probabilities need a model that gives them, as in serving",
+    "--num-labels": "makes another model before the import, like any other",
     "--strict": "turns warnings into errors",
     "--train-constants": "makes more parameters, which are like the others",
     "--init": "changes only start values",
@@ -217,6 +219,9 @@ IRRELEVANT = {
     "--verbose": "changes only messages",
     "--help": "changes only messages",
 }
+
+PENALTY = """<ir_version: 10, opset_import: ["": 17]>
+penalty (float[] logits) => (float[] squares) { squares = Mul(logits, logits) }"""
 
 # Two kinds of slow devices with fast links, so that a search uses them.
 MACHINE = """groups:

@@ -340,6 +340,10 @@ class Reference:
                 "l1": F.l1_loss,
                 "huber": lambda *x: F.huber_loss(*x, delta=o.huber_delta),
                 "bce": F.binary_cross_entropy_with_logits,
+                # The last of several terms stands for them all.
+                "logits=mse:0.5": lambda y, t: (
+                    y.square().mean() + F.l1_loss(y, t) + F.mse_loss(y, t) / 2
+                ),
             }[o.loss]
             return share * function(y, labels[rows].double())
         weights = torch.ones(y.shape[-1], dtype=y.dtype)

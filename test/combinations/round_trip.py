@@ -177,7 +177,7 @@ def round_trip(model, flags, run_flags, toolchains):
     labels = draw_labels(options, inputs, logits)
     files = dict(inputs)
     if not options.loss.startswith(("causal_lm", "output:")):
-        files["labels"] = labels
+        files["logits" if "=" in options.loss else "labels"] = labels
     remove("data", "files", "first", "predicted", "start")
     write_data(**{name: x[:batch] for name, x in files.items()})
     Path("data").rename("first")

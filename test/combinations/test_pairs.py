@@ -20,6 +20,7 @@ import warnings
 from itertools import product, zip_longest
 from pathlib import Path
 
+import onnx
 import partita_torch
 import pytest
 import torch
@@ -31,6 +32,7 @@ from options import (
     MACHINE,
     OF_THE_PROGRAM,
     OPTIONS,
+    PENALTY,
     PLANNED,
     REFUSALS,
     SLOW,
@@ -80,6 +82,7 @@ class Subject:
             self.model, inputs, "model.onnx", output_names=outputs
         )
         Path("unequal.yaml").write_text(MACHINE)
+        onnx.save(onnx.parser.parse_model(PENALTY), "penalty.onnx")
 
     def flags(self, row, without=()):
         return flags_of(row, self.model, [*without, *OF_THE_PROGRAM])

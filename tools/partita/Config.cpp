@@ -7,6 +7,7 @@
 
 #include "Config.h"
 #include "ConfigReader.h"
+#include "passes/Train/RuleText.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
 #include "runtime/text/TextFile.h"
@@ -218,6 +219,10 @@ occurrencesOf(const Option &option, const ConfigEntry &entry, StringRef file) {
   for (ConfigValue &value : values)
     value.text = (entry.shape == Shape::mapping ? value.key + "=" : "") +
                  spell(option, value);
+  if (option.arity == Arity::repeated && values.size() > 1 &&
+      !addsUp(option, values.back().text))
+    return refuse(
+        "found a list, expected one value, or terms such as boxes=mse");
   if (option.arity == Arity::commaSeparated && !values.empty()) {
     for (const ConfigValue &value : llvm::drop_begin(values))
       values.front().text += "," + value.text;
@@ -413,6 +418,11 @@ bool mayLackValue(const Option &option) {
   return option.value.empty() || StringRef(option.value).starts_with("[=");
 }
 
+bool addsUp(const Option &option, StringRef value) {
+  return option.arity == Arity::repeated &&
+         (option.name != "--loss" || isLossTerm(value));
+}
+
 llvm::Error applyConfigFiles(Command &command) {
   Settings settings;
   for (const std::string &file : command.configFiles)
@@ -467,7 +477,7 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
                    const Words &values) {
     text += key + ":";
     for (const std::string &value : values)
-      text += (option.arity == Arity::repeated ? "\n  - " : " ") +
+      text += (addsUp(option, value) ? "\n  - " : " ") +
               printValue(option, option.pathOf(value) == Path::none
                                      ? value
                                      : portablePath(value, runDirectory));
@@ -483,7 +493,7 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
       if (!llvm::json::isUTF8(value))
         return llvm::createStringError("the value of " + name +
                                        " is not UTF-8");
-      if (option.arity != Arity::repeated)
+      if (!addsUp(option, value))
         values.clear();
       values.push_back(value);
     }

@@ -26,6 +26,9 @@ std::optional<std::string> unquoted(llvm::StringRef text);
 
 bool takesInteger(const CommandLine::Option &option);
 bool mayLackValue(const CommandLine::Option &option);
+/// True if `value` adds to the earlier ones of its option, which is then
+/// written as a list.
+bool addsUp(const CommandLine::Option &option, llvm::StringRef value);
 
 /// Sets the options and the model that the command's config files have and its
 /// words have not.

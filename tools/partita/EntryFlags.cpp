@@ -112,6 +112,7 @@ sourceOf(const EntryRequest &request, StringRef path,
   options.speeds.reset();
   if (!request.loss.empty()) {
     options.pipeline.loss = request.loss;
+    options.pipeline.lossTerms.clear();
     options.hasLoss = true;
   }
   options.pipeline.onLayerFound = nullptr;

@@ -132,6 +132,7 @@ int runLint(const Words &words) {
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   line.quiet = true;
+  line.options.pipeline.mustLearn = true;
   if (line.options.pipeline.precision == Precision::fp16 ||
       line.options.pipeline.attention == AttentionMode::fast) {
     line.options.pipeline.forGpus = true;

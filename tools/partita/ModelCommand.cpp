@@ -21,25 +21,43 @@ namespace partita::driver {
 
 namespace {
 
-/// What is wrong with the options of training taken together, or "".
-std::string checkTraining(const PipelineOptions &pipeline) {
+/// What is wrong with the options of the loss taken together, or "".
+std::string checkLoss(const PipelineOptions &pipeline) {
+  llvm::SmallVector<TermRule> terms = parseTerms(pipeline.lossTerms);
+  if (!terms.empty() && !pipeline.output.empty())
+    return "--loss TENSOR=KIND and FILE.onnx name their tensors themselves; "
+           "leave out --output";
+  auto has = [&](llvm::StringRef kind) {
+    return pipeline.loss == kind ||
+           llvm::any_of(
+               terms, [&](const TermRule &term) { return term.kind == kind; });
+  };
+  bool hasClasses = has("cross_entropy") || has("causal_lm");
+  std::string loss =
+      terms.empty() ? pipeline.loss : llvm::join(pipeline.lossTerms, " and ");
   for (auto [flag, isGiven] :
        {std::pair("--ignore-index", pipeline.ignoreIndex.has_value()),
         std::pair("--label-smoothing", pipeline.labelSmoothing > 0),
         std::pair("--class-weights", !pipeline.classWeights.empty())})
-    if (isGiven && !takesClassLabels(pipeline.loss))
+    if (isGiven && !hasClasses)
       return std::string(flag) +
-             " belongs to --loss cross_entropy and causal_lm, not to " +
-             pipeline.loss;
-  if (pipeline.outputKind != OutputKind::automatic &&
-      !takesClassLabels(pipeline.loss) && pipeline.loss != "bce")
+             " belongs to --loss cross_entropy and causal_lm, not to " + loss;
+  if (pipeline.outputKind != OutputKind::automatic && !hasClasses &&
+      !has("bce"))
     return "--output-kind belongs to --loss cross_entropy, causal_lm and bce, "
            "not to " +
-           pipeline.loss;
-  if (pipeline.huberDelta && pipeline.loss != "huber")
-    return "--huber-delta belongs to --loss huber, not to " + pipeline.loss;
-  if (pipeline.dpoBeta && pipeline.loss != "dpo")
-    return "--dpo-beta belongs to --loss dpo, not to " + pipeline.loss;
+           loss;
+  if (pipeline.huberDelta && !has("huber"))
+    return "--huber-delta belongs to --loss huber, not to " + loss;
+  if (pipeline.dpoBeta && !has("dpo"))
+    return "--dpo-beta belongs to --loss dpo, not to " + loss;
+  return checkTerms(pipeline.lossTerms);
+}
+
+/// What is wrong with the options of training taken together, or "".
+std::string checkTraining(const PipelineOptions &pipeline) {
+  if (std::string fault = checkLoss(pipeline); !fault.empty())
+    return fault;
   if (pipeline.evalPrecision != Precision::fp32 &&
       pipeline.evalPrecision != pipeline.precision)
     return ("--eval-precision " + spellingOf(pipeline.evalPrecision) +

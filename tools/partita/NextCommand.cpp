@@ -118,6 +118,7 @@ struct CommandTrial {
     if (!line.read(words).error.empty())
       return;
     line.completeMachines();
+    line.options.pipeline.mustLearn = true;
     line.options.pipeline.inspection = std::make_shared<Inspection>();
     if (!line.check().empty() || !line.settleEntries().empty())
       return;

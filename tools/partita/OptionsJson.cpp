@@ -113,7 +113,7 @@ void printOption(llvm::json::OStream &json, const Command &line,
   json.attributeBegin("value");
   if (texts.empty())
     json.value(false);
-  else if (option.arity != CommandLine::Arity::repeated)
+  else if (!addsUp(option, texts.back()))
     printGiven(json, option, texts.back());
   else
     json.array([&] {

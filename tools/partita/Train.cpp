@@ -186,6 +186,8 @@ std::string completeOptions(const Command &line, Compilation &compiler,
       compiler.parseSilently({flag.word()});
   compiler.operands = line.operands;
   compiler.completeMachines();
+  compiler.options.pipeline.mustLearn =
+      !training.programFlags.find("--predict");
   training.pipeline = compiler.options.pipeline;
   training.build = compiler.build;
   training.wantsOnnx = !training.trainedModel.empty();

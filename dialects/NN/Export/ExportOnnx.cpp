@@ -21,6 +21,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/AbsentTensors.h"
+#include "dialects/NN/Import/ClassMetadata.h"
 #include "dialects/NN/Import/Graph.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/StoredTensors.h"
@@ -482,6 +483,9 @@ void Exporter::run(StringRef outPath) {
     entry->set_key(kStepKey);
     entry->set_value(step->second);
   }
+  if (auto classes = weights.metadata.find(kClassesNote);
+      classes != weights.metadata.end())
+    adoptClassNames(model, classes->second);
   separateStatistics();
   replaceInitializers();
   replaceConstantNodes();

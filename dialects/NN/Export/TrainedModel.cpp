@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/FourBitTensors.h"
+#include "dialects/NN/Import/NewHead.h"
 #include "dialects/NN/Import/StoredTensors.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/AdapterWeights.h"
@@ -177,6 +178,9 @@ withTrainedModel(mlir::MLIRContext &context, StringRef modelPath,
   context.loadDialect<NNDialect>();
   restoreModule(*model.file);
   shareAsTrained(model);
+  if (failed(NewHead::fromNote(model.weights->metadata[kNewHeadNote])
+                 .attach(*model.file, reporter)))
+    return failure();
   attachAdapters(model, reporter);
   if (isAdapter)
     readAdapterAsWeights(model, weightsPath.str(), reporter);
@@ -200,6 +204,7 @@ std::string TrainedModel::untiedHead() const {
 
 bool TrainedModel::hasModuleWeights() const {
   return weights->metadata["names"] == "module" ||
+         !weights->metadata[kNewHeadNote].empty() ||
          file->restoration.hasOtherSharing ||
          any_of(file->restoration.tensors, [&](const auto &entry) {
            return entry.second.isNew && weights->find(entry.first);

@@ -42,6 +42,7 @@ partita_add_library(PartitaNN
   RemapTable.cpp
   ResultNames.cpp
   RowOps.cpp
+  Signature.cpp
   SizeLimits.cpp
   StepOps.cpp
   TensorBytes.cpp

@@ -12,6 +12,7 @@ partita_add_library(PartitaNNImport
   Alignment.cpp
   ApplyRestoration.cpp
   Attention.cpp
+  ClassMetadata.cpp
   ClassicalMl.cpp
   Constant.cpp
   Constants.cpp
@@ -46,12 +47,14 @@ partita_add_library(PartitaNNImport
   Interface.cpp
   Layers.cpp
   LinearAttention.cpp
+  LossFile.cpp
   Losses.cpp
   MapSamples.cpp
   ModuleState.cpp
   ModulePaths.cpp
   Movement.cpp
   NeededOutputs.cpp
+  NewHead.cpp
   NodeContext.cpp
   Normalization.cpp
   OperatorTable.cpp

@@ -5,7 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/Import/ClassMetadata.h"
 #include "dialects/NN/Import/Importer.h"
+#include "dialects/NN/Import/LossFile.h"
+#include "dialects/NN/Import/NewHead.h"
 #include "dialects/NN/Import/Remedies.h"
 
 using namespace llvm;
@@ -43,11 +46,29 @@ importGraph(const ModelFile &file, const Graph &graph,
   return module;
 }
 
-/// Calls `onFailure` if the graph is well-formed, but cannot be imported.
-static OwningOpRef<ModuleOp>
-importOnce(MLIRContext &context, StringRef path, const ImportOptions &options,
-           ImportReport &report,
-           llvm::function_ref<void(const Graph &)> onFailure = nullptr) {
+OwningOpRef<ModuleOp> importer::importFile(ModelFile &file,
+                                           const ImportOptions &options,
+                                           Reporter &reporter,
+                                           ImportReport &report,
+                                           OnFailure onFailure) {
+  TensorRoles roles(file, options);
+  Graph graph(file.getModel(), reporter);
+  if (reporter.failed() && graph.getNodes().empty())
+    return nullptr;
+  OwningOpRef<ModuleOp> module = importNeededOutputs(
+      graph, file.restoration, options, reporter, report,
+      [&](const Graph &part, Reporter &errors, ImportReport &counts) {
+        return importGraph(file, part, options, errors, counts, {roles});
+      });
+  if (!module && onFailure && !reporter.failed())
+    onFailure(graph);
+  return module;
+}
+
+static OwningOpRef<ModuleOp> importOnce(MLIRContext &context, StringRef path,
+                                        const ImportOptions &options,
+                                        ImportReport &report,
+                                        OnFailure onFailure = nullptr) {
   context.loadDialect<NNDialect, func::FuncDialect>();
   report = ImportReport();
   Reporter reporter(&context, path, report.findings);
@@ -62,22 +83,29 @@ importOnce(MLIRContext &context, StringRef path, const ImportOptions &options,
       return chosenRole(options, from) != TensorRole::tied &&
              chosenRole(options, to) != TensorRole::tied;
     });
-  std::string digest = digestOfGraph(*file);
-  cutModelAt(*file, options.trainedOutput.value_or(""));
-  TensorRoles roles(*file, options);
-
-  Graph graph(file->getModel(), reporter);
-  if (reporter.failed() && graph.getNodes().empty())
+  ImportOptions own = options;
+  LossFiles losses(*file, options, report);
+  if (failed(losses.open(own)))
     return nullptr;
-  OwningOpRef<ModuleOp> module = importNeededOutputs(
-      graph, file->restoration, options, reporter, report,
-      [&](const Graph &part, Reporter &errors, ImportReport &counts) {
-        return importGraph(*file, part, options, errors, counts, {roles});
-      });
-  if (module)
-    addSetting(*module, "graph", digest);
-  else if (onFailure && !reporter.failed())
-    onFailure(graph);
+  NewHead head{options.numLabels, options.seed, options.classScores};
+  if (failed(head.attach(*file, reporter, own.lossTensors)))
+    return nullptr;
+  std::string digest = digestOfGraph(*file);
+  if (own.lossTensors.empty()) {
+    cutModelAt(*file, own.trainedOutput.value_or(""));
+  } else {
+    cutModelAt(*file, own.lossTensors);
+    own.trainedOutput = own.lossTensors.front();
+  }
+  losses.exposeSources(own);
+  OwningOpRef<ModuleOp> module =
+      importFile(*file, own, reporter, report, onFailure);
+  if (!module || failed(head.record(*module, reporter, report)) ||
+      failed(losses.appendTo(*module)))
+    return nullptr;
+  addSetting(*module, "graph", digest);
+  if (head.parameters.empty())
+    recordClassNames(*file, *module);
   return module;
 }
 

@@ -47,6 +47,8 @@ inline constexpr llvm::StringRef kTensorRoleNames[] = {"weight", "constant",
 /// This pattern of --role stands for all tensors whose role is a guess.
 inline constexpr llvm::StringLiteral kDoubtfulTensors = "@doubtful";
 
+inline constexpr int64_t kMostLabels = 1 << 20;
+
 /// What the user chooses about an import.
 struct ImportOptions {
   /// Sizes of symbolic dimensions, by name or as INPUT[AXIS].
@@ -84,6 +86,14 @@ struct ImportOptions {
   /// The output that training needs, "" for the default one. Other outputs that
   /// cannot be imported are then left out. Unset: every output is needed.
   std::optional<std::string> trainedOutput;
+  /// The tensors that the terms of a loss need, in place of that output.
+  std::vector<std::string> lossTensors;
+  /// Graphs whose losses become outputs with the names of these files.
+  std::vector<std::string> lossFiles;
+  /// The classes that a classifier is to have; 0 for those of the file.
+  int64_t numLabels = 0;
+  /// The tensors with their scores. Empty: the first output that has classes.
+  std::vector<std::string> classScores;
   /// LSTM, GRU and RNN nodes become nn.recurrent where it can compute them.
   /// Otherwise they are unrolled.
   bool fuseRecurrent = true;
@@ -126,6 +136,8 @@ struct ImportReport {
   std::vector<RoleGroup> roles;
   /// What `partita-torch export` has exported the model for, as "causal-lm".
   std::string task;
+  /// The first tensor that `numLabels` has applied to.
+  std::string classScores;
   /// True if the weights stay in the files of the Hub.
   bool readsHubWeights = false;
   /// What the user should know, a sentence each.

@@ -81,9 +81,17 @@ struct Lessons {
 /// Identifies operators, connections and scalars, but not weights or metadata.
 std::string digestOfGraph(const ModelFile &file);
 
-/// Makes the tensor or node `name` the only output beside the written tensors,
-/// unless it is an output.
-void cutModelAt(ModelFile &file, llvm::StringRef name);
+/// Makes these tensors or nodes the only outputs beside the written tensors,
+/// unless all are outputs.
+void cutModelAt(ModelFile &file, llvm::ArrayRef<std::string> names);
+
+/// Is called with a graph that is well-formed, but cannot be imported.
+using OnFailure = llvm::function_ref<void(const Graph &)>;
+
+/// Imports an open file.
+mlir::OwningOpRef<mlir::ModuleOp>
+importFile(ModelFile &file, const ImportOptions &options, Reporter &reporter,
+           ImportReport &report, OnFailure onFailure = nullptr);
 
 /// Reports operators that cannot be imported, each once, and malformed nodes.
 bool checkSupport(const Graph &graph, Reporter &reporter);

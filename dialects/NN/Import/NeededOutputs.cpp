@@ -59,14 +59,18 @@ std::string firstError(const Graph &graph, MLIRContext *context,
 
 } // namespace
 
-void cutModelAt(ModelFile &file, StringRef name) {
+void cutModelAt(ModelFile &file, ArrayRef<std::string> names) {
   onnx::GraphProto &graph = *file.getModel().mutable_graph();
-  auto isNamed = [&](const auto &each) { return each.name() == name; };
-  if (name.empty() || any_of(graph.output(), isNamed))
-    return;
-  if (none_of(graph.node(), [&](const onnx::NodeProto &node) {
-        return is_contained(node.output(), name);
-      })) {
+  bool hasInner = false;
+  for (const std::string &name : names) {
+    auto isNamed = [&](const auto &each) { return each.name() == name; };
+    if (name.empty() || any_of(graph.output(), isNamed))
+      continue;
+    hasInner = true;
+    if (any_of(graph.node(), [&](const onnx::NodeProto &node) {
+          return is_contained(node.output(), name);
+        }))
+      continue;
     auto node = find_if(graph.node(), isNamed);
     if (node == graph.node().end() || node->output().empty())
       return;
@@ -74,10 +78,14 @@ void cutModelAt(ModelFile &file, StringRef name) {
     onnx::NodeProto &alias = *graph.add_node();
     alias.set_op_type("Identity");
     alias.add_input(result);
-    alias.add_output(name.str());
+    alias.add_output(name);
   }
+  if (!hasInner)
+    return;
   graph.clear_output();
-  graph.add_output()->set_name(name.str());
+  for (auto [i, name] : enumerate(names))
+    if (!is_contained(names.take_front(i), name))
+      graph.add_output()->set_name(name);
   for (const std::string &output : make_first_range(file.restoration.writes))
     graph.add_output()->set_name(output);
 }
@@ -96,7 +104,9 @@ importNeededOutputs(const Graph &graph, const Restoration &restored,
   Outputs needed;
   copy_if(graph.getOutputs(), std::back_inserter(needed),
           [&](const ValueInfoProto *output) {
-            return output == trained || restored.writes.count(output->name());
+            return output == trained ||
+                   is_contained(options.lossTensors, output->name()) ||
+                   restored.writes.count(output->name());
           });
   Graph least = graph.restrictedTo(needed);
   if (graph.getOutputs().size() == needed.size() ||

@@ -230,6 +230,9 @@ std::optional<Remedy> findRemedy(MLIRContext &context, const Graph &graph,
     if (std::optional<Remedy> remedy =
             tryOtherBatch(context, graph, options, import))
       return remedy;
+  // The terms of a loss have named their tensors already.
+  if (!options.lossTensors.empty() || !options.lossFiles.empty())
+    return std::nullopt;
   // The search takes memory for each pair of layers.
   constexpr size_t kMostNodes = 50000;
   if (graph.getNodes().size() > kMostNodes)

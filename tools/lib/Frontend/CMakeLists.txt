@@ -1,5 +1,6 @@
 partita_add_library(PartitaFrontend
   Diagnostics.cpp
+  LossChoice.cpp
   Model.cpp
   ModelFlags.cpp
   ThisHost.cpp

@@ -12,6 +12,7 @@
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Phases/PinnedRewrites.h"
 #include "passes/Simplify/KeptLayers.h"
+#include "tools/lib/Frontend/LossChoice.h"
 #include "tools/lib/Frontend/Workload.h"
 #include "llvm/Support/FileSystem.h"
 
@@ -44,24 +45,6 @@ Context::Context(bool showRemarks)
   loadAllAvailableDialects();
   // Users know the nodes of their ONNX file, not the IR.
   printOpOnDiagnostic(false);
-}
-
-/// Gives a model of `partita-torch export` the loss of its task.
-static void useLossOfTask(nn::ImportReport &report, ModelOptions &options) {
-  PipelineOptions &pipeline = options.pipeline;
-  if (options.hasLoss || pipeline.classAxis)
-    return;
-  if (report.task == "causal-lm")
-    pipeline.loss = "causal_lm";
-  else if (llvm::is_contained(
-               {"masked-lm", "seq2seq-lm", "token-classification"},
-               StringRef(report.task)))
-    pipeline.classAxis = -1;
-  else
-    return;
-  report.findings.push_back("the model was exported for " + report.task +
-                            ", so it is trained with --loss " + pipeline.loss +
-                            (pipeline.classAxis ? " --class-axis -1" : ""));
 }
 
 static OwningOpRef<ModuleOp> importUnderPins(MLIRContext &context,
@@ -97,13 +80,11 @@ static Model readFile(MLIRContext &context, StringRef path,
   Model model;
   options.pipeline.seed = options.import.seed;
   if (!isIrFile(path)) {
-    StringRef loss = options.pipeline.loss;
-    options.import.trainedOutput =
-        loss.consume_front("output:") ? loss.str() : options.pipeline.output;
+    requestTensorsOfLoss(options);
     model.module = importUnderPins(context, path, options, model.report);
     if (!model.module)
       return model;
-    useLossOfTask(model.report, options);
+    chooseDefaultLoss(model, options);
     model.workload = describeWorkload(*model.module, path, options.pipeline);
     if (options.pipeline.machine)
       dropOtherProfiles(*options.pipeline.machine, model.workload);

@@ -165,6 +165,10 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
               "train all floating-point Constant and ConstantOfShape nodes, "
               "and scalar initializers",
               import.trainConstants);
+  line.integer(
+      "--num-labels", "N",
+      "give a classifier a new last layer for N classes, unless it has so many",
+      import.numLabels, 1, nn::kMostLabels);
   line.option("--init", "[PATTERN=]RULE",
               "reinitialize parameters: he_normal, he_uniform, xavier_normal, "
               "xavier_uniform, lecun_normal, normal:STD, uniform:A, zeros, "

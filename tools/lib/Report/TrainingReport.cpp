@@ -104,7 +104,8 @@ struct RunMetrics {
   /// False unless it is a line that a program writes.
   bool addLine(llvm::StringRef line);
   Lines chart(llvm::StringRef title) const;
-  /// Adds a metric for each figure of an evaluation that is not known yet.
+  /// Adds a metric for each term or figure of an evaluation that is not known
+  /// yet.
   void learnMetrics(const Json &evaluation);
 
   std::vector<Metric> metrics = {
@@ -137,7 +138,9 @@ void RunMetrics::learnMetrics(const Json &evaluation) {
   constexpr size_t kMostMetrics = 100;
   for (const auto &[key, value] : evaluation.items()) {
     llvm::StringRef name = key;
-    if (!name.consume_front("eval_") || !value.is_number() ||
+    bool isTerm =
+        evaluation.contains("terms_after_step") && name.starts_with("loss_");
+    if (!(isTerm || name.consume_front("eval_")) || !value.is_number() ||
         llvm::is_contained({"after_step", "samples", "top_k"}, name) ||
         metrics.size() == kMostMetrics ||
         llvm::any_of(metrics, [&, &key = key](const Metric &each) {
@@ -149,7 +152,7 @@ void RunMetrics::learnMetrics(const Json &evaluation) {
                        number.empty()   ? name.str()
                        : kind == "dice" ? "Dice by class"
                                         : "IoU by class",
-                       name.str()});
+                       (isTerm ? "training " : "") + name.str()});
   }
 }
 
@@ -160,7 +163,8 @@ bool RunMetrics::addLine(llvm::StringRef line) {
   if (parseJson(line, object))
     return false;
   std::optional<int64_t> step;
-  for (const char *key : {"step", "eval_after_step", "consensus_after_step"})
+  for (const char *key :
+       {"step", "eval_after_step", "consensus_after_step", "terms_after_step"})
     if (!step)
       step = integerOf(memberOf(object, key));
   // The closing figures of a run have no step.

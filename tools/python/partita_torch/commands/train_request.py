@@ -198,6 +198,11 @@ def _read_config(
     given, entries = driver.read_words(
         words, {"config": flags.config} if flags.config else {}
     )
+    if isinstance(given.get("loss"), list):
+        raise InputError(
+            "--loss TENSOR=KIND and FILE.onnx are for partita train; write "
+            "the model with partita-torch export first"
+        )
     for entry in entries:
         key, place = entry["key"], entry["place"]
         _refuse_counterpart(f"{place}: ", key)

@@ -123,6 +123,10 @@ def train(
         keywords["loss"] = loss
     resolved = driver.resolve(keywords, eval_data is not None)
     options = dict(resolved.values)
+    if "num_labels" in options:
+        raise InputError(
+            "num_labels is for ONNX files; give the module a new last layer"
+        )
     is_split = float(options.get("validation_split", 0)) > 0
     evaluates = eval_data is not None or is_split
     callbacks = Callbacks(
@@ -229,6 +233,11 @@ def _choose_loss(
         )
     if has_step or callable(given):
         options["loss"] = "output:loss"
+    if isinstance(given, list | dict) or isinstance(options.get("loss"), list):
+        raise InputError(
+            "terms and ONNX files as loss are for partita train; pass a "
+            "function that returns the sum"
+        )
     name: str = options.setdefault("loss", "cross_entropy")
     return given if callable(given) else name
 
