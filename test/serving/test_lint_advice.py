@@ -21,7 +21,8 @@ def advised(said):
 
 def expect_accepted(said, *flags):
     words = advised(said)
-    assert words[-2 - len(flags) :] == [*flags, "--data", "data.npz"]
+    end = [*flags, *"--optimizer adam --lr 1e-4 --data data.npz".split()]
+    assert words[-len(end) :] == end
     run("partita", "lint", *words[2:-2])
 
 
@@ -102,6 +103,7 @@ def test_the_command_trains():
     net.save()
     said = run("partita", "lint", "model.onnx", "--batch", "4")
     expect_text(said, "x Nx4; labels Nx3, from 0 to 1", "--loss bce")
+    assert "adam" not in lint("--lr 0.1") + lint("--momentum 0.9")
     x = randn(16, 4)
     np.savez("data.npz", x=x, labels=np.ones((16, 3), "f4"))
     run(*advised(said), "--cache-dir", "cache")

@@ -178,6 +178,16 @@ std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
   return losses;
 }
 
+/// True if the options say nothing of the update, and keep the file's weights.
+bool leavesOptimizerOpen(const ModelCommand &lint) {
+  return lint.configFiles.empty() &&
+         llvm::none_of(lint.givenOptions, [](const auto &given) {
+           return llvm::is_contained<StringRef>(
+               {"--optimizer", "--lr", "--init", "--plan", "--machine"},
+               given.first);
+         });
+}
+
 } // namespace
 
 void printNextCommand(llvm::raw_ostream &os, const ModelCommand &lint,
@@ -203,6 +213,14 @@ void printNextCommand(llvm::raw_ostream &os, const ModelCommand &lint,
       }
   if (!trial.works)
     return;
+  // A file for serving is trained already, and SGD's default rate may ruin it.
+  // Adam's steps do not depend on the scale of the loss.
+  if (!trial.report.roles.empty() && leavesOptimizerOpen(lint))
+    if (CommandTrial other(
+            withFlags(trial.words, {"--optimizer", "adam", "--lr", "1e-4"}),
+            last);
+        other.works)
+      trial = std::move(other);
 
   // A decoder also puts out the keys and values of all its layers.
   constexpr size_t kMostHeads = 4;
