@@ -9,8 +9,9 @@
 import shlex
 
 import numpy as np
+import onnx
 import pytest
-from served_graph import Net, lint, randn, serve, trained_names
+from served_graph import FLOAT, Net, lint, randn, serve, trained_names
 from train_harness import expect_text, run
 
 
@@ -87,6 +88,28 @@ def test_one_number_for_each_sample():
     net.save()
     said = run("partita", "lint", "model.onnx", status=1)
     expect_accepted(said, "--batch", "8", "--loss", "mse")
+
+
+def test_a_loss_that_is_always_zero():
+    net = Net(x=["N", 4])
+    net.linear("x", 4, 1)
+    net.save()
+    said = run("partita", "lint", "model.onnx", "--batch", "4", status=1)
+    assert "can be trained" not in said
+    expect_accepted(said, "--loss", "mse")
+
+
+def test_each_head_gets_its_loss():
+    net = Net(x=["N", 4])
+    kind = net.Softmax(net.linear("x", 4, 3))
+    marks = net.Sigmoid(net.linear("x", 4, 2))
+    file = net.model()
+    file.graph.output.append(onnx.helper.make_tensor_value_info(kind, FLOAT, None))
+    onnx.save(file, "model.onnx")
+    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    expect_text(said, f"{marks} Nx2, from 0 to 1; {kind} N, classes 0 to 2")
+    terms = f"--loss {marks}=bce --loss {kind}=cross_entropy"
+    expect_accepted(said, *terms.split())
 
 
 def test_a_decoded_number_is_no_logit():

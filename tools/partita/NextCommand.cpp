@@ -8,6 +8,7 @@
 #include "NextCommand.h"
 #include "Compile.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Signature.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Probabilities.h"
 #include "llvm/ADT/StringExtras.h"
@@ -61,27 +62,13 @@ std::string evidentLossOf(Value output) {
 
 std::vector<TrainableOutput> trainableOutputsOf(ModuleOp module) {
   auto forward = module.lookupSymbol<func::FuncOp>("forward");
-  SymbolTable symbols(module);
-  DenseSet<Value> trained;
-  for (Operation &op : forward.front()) {
-    auto read = dyn_cast<nn::ReadOp>(op);
-    if (read ? symbols.lookup<nn::VariableOp>(read.getVariable()).getRole() ==
-                   nn::Role::parameter
-             : llvm::any_of(op.getOperands(),
-                            [&](Value x) { return trained.contains(x); }))
-      for (Value result : op.getResults())
-        if (isa<FloatType>(nn::tensorType(result).getElementType()))
-          trained.insert(result);
-  }
   std::vector<TrainableOutput> outputs;
-  for (auto [i, result] :
-       llvm::enumerate(forward.front().getTerminator()->getOperands())) {
-    if (!trained.contains(result) || nn::shapeOf(result).empty())
+  for (auto [i, result] : llvm::enumerate(nn::resultsOf(forward))) {
+    if (!nn::reachesWeight(result) || nn::shapeOf(result).empty())
       continue;
     std::string loss = evidentLossOf(result);
-    outputs.push_back(
-        {forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr).str(),
-         loss.empty() ? "mse" : loss, !loss.empty()});
+    outputs.push_back({nn::resultName(forward, i).str(),
+                       loss.empty() ? "mse" : loss, !loss.empty()});
   }
   return outputs;
 }
@@ -131,6 +118,7 @@ struct CommandTrial {
                  checkInputsHaveBatch(*model.module);
     if (!isImported)
       return;
+    loss = line.options.pipeline.loss;
     outputs = trainableOutputsOf(*model.module);
     if (failed(runPhases(*model.module, Phase::train, line.options.pipeline)))
       return;
@@ -142,7 +130,7 @@ struct CommandTrial {
   bool isImported = false, works = false;
   nn::ImportReport report;
   std::vector<TrainableOutput> outputs;
-  std::string arrays;
+  std::string loss, arrays;
 };
 
 Words withFlags(Words words, const Words &flags) {
@@ -224,12 +212,13 @@ void printNextCommand(llvm::raw_ostream &os, const ModelCommand &lint,
 
   // A decoder also puts out the keys and values of all its layers.
   constexpr size_t kMostHeads = 4;
-  if (trial.outputs.size() > 1 && llvm::count(trial.words, "--loss") < 2)
+  if (trial.outputs.size() > 1 && options.pipeline.lossTerms.empty() &&
+      llvm::count(trial.words, "--loss") < 2)
     os << "outputs     each can have a loss and an array of its name, as in "
        << commandOf(lossOfEach(ArrayRef(trial.outputs).take_front(kMostHeads)))
        << '\n';
   if (!options.hasLoss && trial.report.task.empty() &&
-      !llvm::is_contained(trial.words, "--loss") && !trial.outputs.empty() &&
+      trial.loss == "cross_entropy" && !trial.outputs.empty() &&
       !trial.outputs.front().isEvident)
     os << "labels      are taken for classes; for numbers, add --loss mse\n";
   os << "data        " << trial.arrays << '\n';

@@ -8,6 +8,7 @@
 #include "dialects/NN/Import/Remedies.h"
 
 #include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/Signature.h"
 #include "dialects/NN/Import/Importer.h"
 #include "dialects/NN/Import/OperatorTable.h"
 
@@ -29,7 +30,7 @@ bool hasTrueBatch(int64_t batch, ImportOptions options, ImportAgain import) {
     return false;
   auto forward = module->lookupSymbol<func::FuncOp>("forward");
   BatchFactors batches(forward);
-  return any_of(forward.front().getTerminator()->getOperands(),
+  return any_of(resultsOf(forward),
                 [&](Value result) { return batches.of(result).has_value(); });
 }
 
@@ -171,9 +172,8 @@ CutSearch::next(const llvm::BitVector &covered) const {
 /// True if labels can be compared with the output `name`, sample by sample.
 bool takesLabels(ModuleOp module, StringRef name) {
   auto forward = module.lookupSymbol<func::FuncOp>("forward");
-  for (auto [i, result] :
-       enumerate(forward.front().getTerminator()->getOperands()))
-    if (forward.getResultAttrOfType<StringAttr>(i, kNameAttr) == name)
+  for (auto [i, result] : enumerate(resultsOf(forward)))
+    if (resultName(forward, i) == name)
       return isa<FloatType>(tensorType(result).getElementType()) &&
              !shapeOf(result).empty() && shapeOf(result)[0] == batchOf(forward);
   return false;
@@ -201,6 +201,7 @@ std::optional<Remedy> CutSearch::run(ImportOptions options,
       break;
     tried.insert(name);
     options.trainedOutput = name.str();
+    options.classScores = {name.str()};
     ImportReport report;
     OwningOpRef<ModuleOp> module = import(options, report);
     if (!module || !takesLabels(*module, name)) {
