@@ -86,6 +86,8 @@ def test_base_model_is_found_in_a_sibling_folder(monkeypatch):
     train("--lora", "q_proj=2")
     peft.AutoPeftModelForCausalLM.from_pretrained("model.run/adapter")
     assert load_tokenizer("model.run/adapter").eos_token == "</s>"
+    # The model stops at that token already, so it is not listed again.
+    assert stop_tokens("model.run/adapter") == "</s>"
 
 
 @pytest.mark.full

@@ -35,13 +35,19 @@ Json readJson(const HubSource &source, StringRef file) {
 
 std::string textOf(const Json &json) { return dumpJson(json, 2) + "\n"; }
 
+/// `settings` may have one number or a list. llvm::is_contained would look for
+/// a key.
+bool stopsAt(const Json &settings, const Json &id) {
+  return llvm::count(memberOf(settings, "eos_token_id"), id) > 0;
+}
+
 /// Adds the stop tokens that `settings` lacks in front of its own.
 void addStopTokens(Json &settings, const Json &chat) {
   // Iterating over a single number yields that number.
   const Json &own = memberOf(settings, "eos_token_id");
   Json ids = Json::array();
   for (const Json &id : memberOf(chat, "stop_token_ids"))
-    if (!is_contained(own, id))
+    if (!stopsAt(settings, id))
       ids.push_back(id);
   if (ids.empty())
     return;
@@ -92,10 +98,9 @@ void addChatFiles(Files &files, const Json &chat, const HubSource &source) {
              &tokens = memberOf(chat, "stop_tokens");
   // llama.cpp stops at the tokenizer's eos token, which therefore becomes the
   // end of a turn, unless the template would then render other text.
-  bool replacesEos =
-      !ids.empty() && !tokens.empty() &&
-      !is_contained(memberOf(generation, "eos_token_id"), ids.front()) &&
-      !StringRef(dumpJson(templates)).contains("eos_token");
+  bool replacesEos = !ids.empty() && !tokens.empty() &&
+                     !stopsAt(generation, ids.front()) &&
+                     !StringRef(dumpJson(templates)).contains("eos_token");
   addStopTokens(generation, chat);
   files["generation_config.json"] = textOf(generation);
   for (const char *name : {"tokenizer_config.json", "special_tokens_map.json"})
