@@ -2,15 +2,14 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """DataLoaders whose batches have several shapes, against a loop over them."""
 
-import contextlib
 import copy
+import io
 import json
 import random
 from pathlib import Path
 
 import numpy as np
 import partita_torch
-import psutil
 import pytest
 import torch
 from partita_torch import InputError, SeededLoader
@@ -325,23 +324,11 @@ def test_a_run_with_one_shape_resumes_as_it_began(capsys):
 def test_usual_scripts_follow_their_loops_through_a_kill(name):
     import scripts
 
-    earlier = psutil.Process().children(recursive=True)
-
-    def kill(step):
-        running = psutil.Process().children(recursive=True)
-        for each in set(running) - set(earlier) if step == 9 else ():
-            with contextlib.suppress(psutil.NoSuchProcess):
-                each.kill()
-
-    def start(log, **options):
-        script = scripts.new_script(name)
-        return scripts.by_call(
-            script, ".", log, ranks=2, rehearse=False, **options
-        )
-
-    with pytest.raises(RuntimeError, match="ended with -9"):
-        start(scripts.Log(kill), checkpoint_every=3)
-    ours = start(log := scripts.Log())
+    options, log = dict(ranks=2, rehearse=False), io.StringIO()
+    scripts.kill_after(
+        9, scripts.new_script(name), ".", checkpoint_every=3, **options
+    )
+    ours = scripts.by_call(scripts.new_script(name), ".", log, **options)
     assert "resumed" in log.getvalue()
     theirs = scripts.by_loop(scripts.new_script(name))
     assert scripts.largest_difference(ours, theirs) <= 2e-4

@@ -16,12 +16,13 @@ import re
 import statistics
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import psutil
 import torch
 from finetune import processor
 from usual_scripts import SCRIPTS, STEPS, Script, loop
@@ -52,24 +53,10 @@ def largest_difference(ours: Lines, theirs: Lines) -> float:
     )
 
 
-class Log(io.StringIO):
-    """Keeps what a call prints, and tells `on_step` how many steps it has shown."""
-
-    def __init__(self, on_step: Callable[[int], None] | None = None) -> None:
-        super().__init__()
-        self._on_step, self._steps = on_step, 0
-
-    def write(self, text: str) -> int:
-        written = super().write(text)
-        if self._on_step and re.match(r"(epoch \S+ +)?step \d.* loss ", text):
-            self._steps += 1
-            self._on_step(self._steps)
-        return written
-
-    def positions(self) -> float:
-        """Returns how many positions the call computes for one of the loop."""
-        padding = re.search(r"padding is (\d+)%", self.getvalue())
-        return 100 / (100 - int(padding[1])) if padding else 1
+def positions_in(log: str) -> float:
+    """Returns how many positions the call computes for one of the loop."""
+    padding = re.search(r"padding is (\d+)%", log)
+    return 100 / (100 - int(padding[1])) if padding else 1
 
 
 def new_script(name: str) -> Script:
@@ -81,34 +68,57 @@ def by_loop(script: Script) -> Lines:
     return loop(script, partita_torch.SeededLoader(script["dataset"]))
 
 
-def by_call(script: Script, folder: str, log: Log, **options: Any) -> Lines:
+def by_call(
+    script: Script, folder: str, log: io.StringIO, **options: Any
+) -> Lines:
     with contextlib.redirect_stdout(log):
         lines: Lines = partita_torch.train(
             **script,
             **options,
             steps=STEPS,
             seed=0,
-            log_every=1,
             run_dir=f"{folder}/run",
             cache_dir=f"{folder}/cache",
         )["history"]
     return lines
 
 
-def seconds_to_first_step(name: str, parent: Path, **options: Any) -> float:
-    script, times = new_script(name), [time.perf_counter()]
+def kill_after(
+    steps: int, script: Script, folder: str, **options: Any
+) -> float:
+    """Kills the processes of a call after so many steps, and returns its seconds."""
+    metrics, has_ended = Path(folder, "run/metrics.jsonl"), threading.Event()
+    others = set(psutil.Process().children(recursive=True))
+    times = [time.perf_counter()]
 
-    def stop(step: int) -> None:
+    def watch() -> None:
+        while not (
+            metrics.exists() and f'"step":{steps},' in metrics.read_text()
+        ):
+            if has_ended.wait(0.02):
+                return
         times.append(time.perf_counter())
-        if step == 1:
-            raise KeyboardInterrupt
+        for each in set(psutil.Process().children(recursive=True)) - others:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                each.kill()
 
-    with (
-        tempfile.TemporaryDirectory(dir=parent) as folder,
-        contextlib.suppress(KeyboardInterrupt),
-    ):
-        by_call(script, folder, Log(stop), **options)
-    return times[1] - times[0]
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    try:
+        by_call(script, folder, io.StringIO(), **options)
+    except RuntimeError:
+        if len(times) == 1:
+            raise
+        return times[1] - times[0]
+    finally:
+        has_ended.set()
+        watcher.join()
+    raise RuntimeError("the call has ended before it could be killed")
+
+
+def seconds_to_first_step(name: str, parent: Path, **options: Any) -> float:
+    with tempfile.TemporaryDirectory(dir=parent) as folder:
+        return kill_after(1, new_script(name), folder, **options)
 
 
 def print_first_steps(arguments: argparse.Namespace) -> None:
@@ -134,7 +144,7 @@ def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
     """Returns the step of the loop and of the call, the call's positions, the rest
     of its time, and how far their results differ."""
     theirs = by_loop(new_script(name))
-    script, log, began = new_script(name), Log(), time.perf_counter()
+    script, log, began = new_script(name), io.StringIO(), time.perf_counter()
     with tempfile.TemporaryDirectory(dir=arguments.folder) as folder:
         try:
             ours = by_call(script, folder, log, ranks=arguments.ranks)
@@ -144,7 +154,7 @@ def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
     return (
         step_seconds(theirs),
         step_seconds(ours),
-        log.positions(),
+        positions_in(log.getvalue()),
         rest,
         largest_difference(ours, theirs),
     )
