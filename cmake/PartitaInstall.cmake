@@ -37,7 +37,8 @@ partita_install_completion(fish fish/vendor_completions.d partita.fish)
 set(manual "${CMAKE_INSTALL_DATADIR}/doc/partita")
 install(DIRECTORY "${PROJECT_SOURCE_DIR}/docs" DESTINATION "${manual}")
 install(FILES "${PROJECT_SOURCE_DIR}/README.md" "${PROJECT_SOURCE_DIR}/LICENSE"
-  "${PROJECT_SOURCE_DIR}/CONTRIBUTING.md" DESTINATION "${manual}")
+  "${PROJECT_SOURCE_DIR}/CHANGELOG.md" "${PROJECT_SOURCE_DIR}/CONTRIBUTING.md"
+  DESTINATION "${manual}")
 install(FILES
   "${PROJECT_SOURCE_DIR}/runtime/kernels/cpu/third_party/pocketfft/LICENSE.md"
   DESTINATION "${manual}/licenses/pocketfft")

@@ -158,7 +158,7 @@ def anchors(page):
 def links():
     pages = sorted(ROOT.glob("docs/**/*.md"))
     broken, listed = [], set()
-    for page in [README, ROOT / "CONTRIBUTING.md", EXAMPLES, *pages]:
+    for page in [*ROOT.glob("*.md"), EXAMPLES, *pages]:
         if page.name in GENERATED:
             continue
         name = page.relative_to(ROOT)
