@@ -67,14 +67,21 @@ def example():
     shell("partita lint trained.onnx --batch 1")
 
 
+def transcript(page: Path) -> list[tuple[str, list[str]]]:
+    """Returns each run of `$` lines in console blocks, with the lines after it."""
+    text = "".join(text for kind, text in blocks(page) if kind == "console")
+    found = re.findall(r"^((?:\$ .*\n)+)((?:(?!\$ ).*\n)*)", text, re.M)
+    assert found, page
+    return [
+        (re.sub(r"(?m)^\$ ", "", commands).strip(), shown.splitlines())
+        for commands, shown in found
+    ]
+
+
 def check_transcripts(page, run):
     """Runs the `$` lines of console blocks, which must print the others."""
-    found = [text for kind, text in blocks(page) if kind == "console"]
-    assert found, page
-    for text in found:
-        commands = re.findall(r"^\$ (.*)", text, re.M)
-        shown = text.splitlines()[len(commands) :]
-        assert_excerpt(shown, run("\n".join(commands)))
+    for commands, shown in transcript(page):
+        assert_excerpt(shown, run(commands))
 
 
 def transcripts():

@@ -40,7 +40,12 @@ COMMANDS = re.findall(r"\| `(.*)` \|", manual.EXAMPLES.read_text())
     PLAN,
     TRAIN,
     WALK,
+    LLAMA,
+    LLAMA_PLAN,
 ) = COMMANDS
+# This maps the commands of the main README to the output that it shows.
+SHOWN = dict(manual.transcript(manual.README))
+*OPENING, COPY, FIRST_JOB, QUESTION, UNEQUAL = SHOWN
 
 
 @pytest.fixture(autouse=True)
@@ -65,6 +70,11 @@ def follow(command, status=0):
             runpy.run_path(words[0], run_name="__main__")
     print(output.getvalue())
     return output.getvalue()
+
+
+def follow_readme(commands: str) -> None:
+    said = "".join(map(follow, commands.splitlines()))
+    manual.assert_excerpt(SHOWN[commands], said)
 
 
 def save_tiny_model():
@@ -96,12 +106,16 @@ def test_the_wheel_has_the_examples(monkeypatch):
     assert sorted(os.listdir("copied")) == sources
 
 
+def test_the_readme_opens_with_a_plan_and_its_program():
+    assert OPENING[0].splitlines() == [LLAMA, LLAMA_PLAN]
+    for commands in OPENING:
+        follow_readme(commands)
+
+
 def test_the_first_job_of_the_readme_is_that_of_the_examples():
-    _, job = (
-        text for kind, text in manual.blocks(manual.README) if kind == "sh"
-    )
-    copy = "partita-torch examples && cd examples"
-    assert job.splitlines() == [copy, CHATS, ASK]
+    assert COPY == "partita-torch examples && cd examples"
+    assert (FIRST_JOB, QUESTION) == (CHATS, ASK)
+    manual.assert_excerpt(SHOWN[COPY], partita_torch("examples"))
 
 
 @pytest.mark.parametrize(
@@ -110,7 +124,7 @@ def test_the_first_job_of_the_readme_is_that_of_the_examples():
 def test_chats_and_then_preferences(is_tiny):
     if is_tiny:
         save_tiny_model()
-    follow(CHATS)
+    follow_readme(CHATS)
     first, _, last = metrics("eval_loss", "chats.run/metrics.jsonl")
     assert last < first
     answers = follow(ASK)
@@ -118,6 +132,7 @@ def test_chats_and_then_preferences(is_tiny):
     if not is_tiny:
         assert answers.count("In short") == 1
         assert "after:  In short: a halo is" in answers
+        manual.assert_excerpt(SHOWN[ASK], answers)
 
     follow(PREFERENCES)
     losses = metrics("loss", "preferences.run/metrics.jsonl")
@@ -159,11 +174,8 @@ def test_gpt():
 
 
 def test_unequal_hosts_and_the_walk():
-    def follow_all(commands):
-        return "".join(map(follow, commands.splitlines()))
-
-    manual.check_transcripts(manual.README, follow_all)
-    assert CONVNET in manual.README.read_text()
+    assert UNEQUAL.startswith(CONVNET)
+    follow_readme(UNEQUAL)
 
     follow(PLAN)
     shares = re.search(r"data=(\d+)/(\d+)", Path("plan.json").read_text())

@@ -90,6 +90,19 @@ def page(results: Results, arguments: argparse.Namespace) -> str:
     untried = verdicts_in(results).count(LEFT_OUT)
     text = f"""# Models of whole libraries
 
+## An unseen draw
+
+**136 of 150 architectures (91 %) trained at the first try.** They were drawn at random from transformers, timm, torchvision and diffusers, during the work on 0.3.0.
+Each was made small, got random weights, and took three steps of SGD on two CPU ranks. Only those that PyTorch could train at that size were counted.
+Losses had to be within 0.01 % of PyTorch's, and gradients and updates within 0.5 %, plus ten times the change that noise of 1e-6 causes in PyTorch itself.
+
+- A model also passed if it needed the setting that its export advised; 15 needed a fixed batch size. Ten use random numbers, and ran without a comparison.
+- Of the other 14, four train now. Seven were refused: three R-CNNs, two forms of I-BERT, JetMoE and BigBird. Three exceeded the tolerance, probably through rounding or ties in a top-k.
+
+This is a single measurement, mostly of programs built with `-O0`, and its script is not in the repository. The sweep below can be repeated, but leaves out so many models that its share flatters.
+
+## A repeatable sweep
+
 **{tally(results)} architectures drawn at random train as in PyTorch.** Another {untried} were drawn and left out. This page is generated, with {versions}:
 
     tools/bench libraries --each {arguments.each} --seed {arguments.seed} --page docs/reference/libraries.md

@@ -8,7 +8,7 @@ if [ "$(id -u)" = 0 ]; then
   apt-get update -qq
   apt-get install -qq --no-install-recommends python3-venv >/dev/null
   useradd --create-home user
-  sed -n '/^partita-torch examples/,/^python3/p' README.md >~user/job.sh
+  sed -n '/^## A first job/,/^## /s/^\$ //p' README.md >~user/job.sh
   cp "$0" test/Inputs/models/lenet5.onnx ~user
   cd ~user
   rm -rf /partita
