@@ -60,22 +60,25 @@ def export(
         module: Left unchanged. Parameters keep their state_dict names. Of
             tensors on the meta device, only shapes and types are written.
         inputs: An example batch, as positional or keyword arguments of
-            `forward`. The first dimension of each tensor is the batch.
+            `forward`. The first dimension of each tensor is the batch; all
+            others are fixed at the example's sizes.
         path: The ONNX file.
-        input_names: Default: the names of `forward`'s arguments.
+        input_names: Default: the names of `forward`'s arguments. They also
+            name the .npy files in a data folder.
         output_names: Names for the tensors that `forward` returns or, if it
             returns a mapping, the keys to export. Default: "logits" for one
-            tensor or a mapping with that key, otherwise every tensor.
-            An output that is called like an input gets the suffix "_output".
+            tensor or a mapping with that key, otherwise every tensor, and those
+            of a tuple as "output_0" and so on. An output that is called like an
+            input or a tensor of the module gets the suffix "_output".
         dropout: False switches off dropout, stochastic depth and all other
-            random draws that the module makes only in training.
+            random numbers that the module draws only in training.
         dynamic_batch: False fixes the batch size at the example's, and True
             refuses a module that needs that. By default it is fixed only then,
             with a warning.
         keep_modes: True skips `module.train()`, so that submodules in eval
             mode, such as a frozen batch norm, stay so.
-        strict: True refuses what a graph cannot keep, such as NumPy's draws or
-            a gradient hook. Otherwise that is a warning.
+        strict: True refuses what a graph cannot keep, such as NumPy's random
+            numbers or a gradient hook. Otherwise that is a warning.
         rehearse: True compares two steps of a compiled program on `inputs`
             with eager PyTorch, and writes nothing if they differ.
         metadata: Further entries of the ONNX model's metadata.

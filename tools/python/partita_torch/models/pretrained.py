@@ -64,14 +64,17 @@ def load_pretrained(
 ) -> torch.nn.Module:
     """Loads the float32 module that `partita-torch export` would export.
 
+    Use it to freeze parts of the module before `export`, or to load trained
+    weights into it.
+
     Args:
         name: A Hugging Face Hub name, such as "timm/resnet18.a1_in1k", or a
             folder with config.json and weights. No code in it is run.
-        task: A key of TASKS. Default: the checkpoint's own task, or
-            classification if `num_labels` is given.
+        task: A name that `--task` takes, such as "causal-lm". Default: the
+            checkpoint's own task, or classification if `num_labels` is given.
         num_labels: Classes of the head, which is new if the checkpoint has
             none of that size.
-        seed: Seeds the weights of a new head.
+        seed: Seeds the weights of a new head and of new embedding rows.
         vocab_size: Grows the embedding table to so many rows.
 
     Raises:

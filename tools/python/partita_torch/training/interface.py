@@ -65,6 +65,8 @@ def train(
             any nesting of tuples, lists, dicts and dataclasses. Or it is a
             DataLoader, a stream or another iterable of batches, whose batch is
             that of all ranks together, or with a DistributedSampler of one copy.
+            It goes to the workers by cloudpickle, so it may be of a notebook's
+            class, but may hold no open file.
         loss: A name that `--loss` takes, or a function of the module's output and
             the target. It returns the loss, or a dict with "loss" and metrics.
             Default: "cross_entropy".
@@ -77,7 +79,7 @@ def train(
             parameters, or a name that `--optimizer` takes. An object brings its
             groups and its state, and gets the new state back.
         scheduler: A scheduler of that object, a function of the steps done that
-            returns the rate or changes the groups, or a list of these.
+            returns the learning rate or changes the groups, or a list of these.
         scheduler_interval: Whether it acts after each "step" or "epoch"; a list
             has one for each scheduler.
         max_length: The greatest length of a DataLoader's batches, or a dict of
@@ -97,7 +99,9 @@ def train(
         rehearse: False skips the comparison with the script's loop before a new run.
         options: The flags of `partita train`, with underscores: `batch=2`,
             `no_shuffle=True`, `hosts=["a", "b"]`. `strict=False` only warns of
-            what a graph cannot keep, such as NumPy's draws.
+            what a graph cannot keep, such as NumPy's random numbers. `batch`
+            is 1 by default for a map-style data set. `config` names a config
+            file, whose keys mean the same.
 
     Returns:
         The last value of each metric, such as "loss" and "eval_dice", all lines
@@ -108,6 +112,7 @@ def train(
             compiled step is not PyTorch's.
         RuntimeError: The run has failed; the module is unchanged, or as a
             callback has last seen it.
+        KeyboardInterrupt: Ctrl-C has stopped the run.
         SystemExit: SIGTERM has stopped the run, which has saved a checkpoint.
     """
     if step is not None and not callable(step):

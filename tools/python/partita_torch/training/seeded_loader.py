@@ -12,11 +12,14 @@ from .wrappers import inner_data
 
 
 class SeededLoader(loaders.SeededLoader):
-    """A DataLoader with the order and the draws that it has in a run of Partita.
+    """A DataLoader with the order and the random numbers of a run of Partita.
 
-    It takes any iterable of batches that `train` does. Iterate over this to
-    compare a run with a loop in PyTorch; each iteration is the next epoch.
-    Reading a batch reseeds the global generators.
+    Iterate over this to compare a run with a loop in PyTorch; each iteration is
+    the next epoch. Reading a batch reseeds the global generators.
+
+    Args:
+        loader: A DataLoader, or any iterable of batches that `train` takes.
+        seed: The `seed` of the run.
     """
 
     def __init__(self, loader: Any, seed: int = 0) -> None:

@@ -165,10 +165,14 @@ class Reseeder:
 
 
 class SeededDataset:
-    """A data set with the random draws that it has in a run of Partita.
+    """A data set with the random numbers that it has in a run of Partita.
 
     Wrap a Dataset in this to see the samples of a run, or to compare the run
     with a loop in PyTorch. Reading a sample reseeds the global generators.
+
+    Args:
+        dataset: A map-style data set.
+        seed: The `seed` of the run.
     """
 
     def __init__(self, dataset: Any, seed: int = 0) -> None:
@@ -178,7 +182,11 @@ class SeededDataset:
         self._reseed = Reseeder(dataset)
 
     def set_epoch(self, epoch: int) -> None:
-        """Selects the draws of an epoch, which counts from 0."""
+        """Selects the random numbers of an epoch.
+
+        Args:
+            epoch: It counts from 0.
+        """
         self.epoch = epoch
 
     def __len__(self) -> int:

@@ -16,6 +16,8 @@ def match(
 ) -> torch.Tensor:
     """Gives each target a prediction of its own, at the least total cost.
 
+    This is the Hungarian matching of detectors such as DETR.
+
     Args:
         cost: [batch, predictions, targets].
         valid: [batch, targets], false at padding. A padded target gets one of
