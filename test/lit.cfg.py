@@ -67,6 +67,10 @@ config.substitutions.append(("%python", config.partita_python))
 environment = os.path.realpath(
     os.path.join(config.partita_source_root, "build", "python"))
 config.substitutions.append((r"%lit\b", os.path.join(environment, "bin", "lit")))
+config.substitutions.append(
+    ("%mkdocs-python",
+     os.path.join(config.partita_source_root, "build/site-python/bin/python3"))
+)
 config.substitutions.append(("%source", config.partita_source_root))
 config.substitutions.append(("%build", config.partita_binary_root))
 config.substitutions.append(

@@ -187,20 +187,25 @@ build_preset() {
   [ $status = 0 ] && say "built build/$preset in $((SECONDS - before)) s"
 }
 
-# python_environment: prints the folder of the virtual environment that all
+# environment_of PINS: prints the folder of the virtual environment that all
 # clones with the same pins and the same Python share.
-python_environment() {
+environment_of() {
   local digest
-  digest=$({ realpath "$python" && cat "$root/tools/constraints.txt"; } |
-    sha256sum)
+  digest=$({ realpath "$python" && cat "$1"; } | sha256sum)
   echo "$user_cache/python/${digest:0:16}"
 }
 
-# install_python PACKAGE...: adds packages from PyPI to that environment, at the
-# versions of tools/constraints.txt, and links build/python to it. Needs no
-# network once they are there.
-install_python() (
-  folder=$(python_environment)
+python_environment() {
+  environment_of "$root/tools/constraints.txt"
+}
+
+# install_pinned NAME PINS PACKAGE...: adds packages from PyPI to the environment
+# of the pins, at their versions, and links build/NAME to it. Needs no network
+# once they are there.
+install_pinned() (
+  link="$root/build/$1" log="$logs/$1.log" pins=$2
+  shift 2
+  folder=$(environment_of "$pins")
   mkdir -p "$folder" "$root/build"
   exec 9>"$folder/lock"
   flock 9
@@ -208,14 +213,24 @@ install_python() (
   touch "$folder/lock"
   find "${folder%/*}" -mindepth 2 -maxdepth 2 -name lock -mtime +30 \
     -printf '%h\0' | xargs -0 rm -rf
-  [ -L "$root/build/python" ] || rm -rf "$root/build/python"
-  ln -sfn "$folder" "$root/build/python"
+  [ -L "$link" ] || rm -rf "$link"
+  ln -sfn "$folder" "$link"
   "$folder/bin/python3" -m pip --version &>/dev/null ||
-    run_logged "$logs/python.log" "$python" -m venv "$folder" ||
+    run_logged "$log" "$python" -m venv "$folder" ||
     return 1
-  run_logged "$logs/python.log" "$folder/bin/python3" -m pip install \
-    --no-compile --constraint "$root/tools/constraints.txt" "$@"
+  run_logged "$log" "$folder/bin/python3" -m pip install \
+    --no-compile --constraint "$pins" "$@"
 )
+
+install_python() {
+  install_pinned python "$root/tools/constraints.txt" "$@"
+}
+
+# The site has an environment of its own, so that it builds without PyTorch.
+install_site_python() {
+  local pins="$root/tools/manual/requirements.txt"
+  install_pinned site-python "$pins" --requirement "$pins"
+}
 
 # install_cudnn_frontend: where there is an nvcc, puts the headers through which
 # GPU programs call cuDNN's attention into build/cudnn-frontend. They stay out
