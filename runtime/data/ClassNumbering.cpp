@@ -96,7 +96,8 @@ ClassNumbering::ClassNumbering(const DataRequest &request, const Input &labels,
                                         : quoteNames(known)) +
                          ") in this order; --num-labels " +
                          std::to_string(folders.size()) +
-                         " says that they are new");
+                         " says that they are new, and directories named by "
+                         "the model's numbers keep its classes");
     known = folders;
   }
   // A class without a name is called as in transformers.

@@ -143,6 +143,36 @@ def test_new_head_of_a_module(h, dynamo):
     module(5).load_state_dict(load_file("state.safetensors"))
 
 
+def test_new_heads_that_would_be_useless():
+    save(classifier(gemm))
+    expect_text(lint("--num-labels 1", status=1), "pass --num-labels 2")
+    net = Net(x=["N", 3, 4, 4])
+    net.Conv(net.Conv("x", net.weight(1, 3, 1, 1)), net.weight(1, 1, 3, 3))
+    save(net)
+    expect_text(lint("--num-labels 3", status=1), "only filters one channel")
+
+
+def test_equal_heads_must_be_named():
+    net = Net(x=["N", 4])
+    near, far = net.linear("x", 4, 3), net.linear("x", 4, 3)
+    model = net.model()
+    model.graph.output.append(onnx.helper.make_tensor_value_info(near, 1, None))
+    onnx.save(model, "model.onnx")
+    expect_text(lint("--num-labels 5", status=1), "both have 3 classes")
+    words = "partita lint model.onnx --batch 4 --num-labels 5 --loss".split()
+    said = run(*words, f"{near}=bce", "--loss", f"{far}=bce")
+    expect_text(said, f"{near} Nx5", f"{far} Nx5")
+    expect_text(run(*words, f"{near}=bce,{far}=bce", status=1), "--loss of its own")
+
+
+def test_new_classes_in_the_last_dimension():
+    net = Net(x=["N", 1, 1, 4])
+    net.linear("x", 4, 6)
+    save(net)
+    said = run(*"partita lint model.onnx --batch 4 --num-labels 3".split())
+    expect_text(said, "labels Nx1x1, classes 0 to 2")
+
+
 def test_heads_that_stay():
     save(classifier(gemm))
     expect_text(lint("--num-labels 3"), "keeps its last layer")
@@ -235,6 +265,7 @@ def test_forms_of_names():
         ("label2id", json.dumps({name: i for i, name in enumerate(NAMES)})),
         ("labels", ", ".join(NAMES)),
         ("Labels", "\r\n".join(NAMES)),
+        ("character", "\n".join(NAMES)),
     ]:
         assert json.loads(recorded(**{key: text})) == NAMES
     for text in "{0: 'a', 7: 'b'}", "['a", "labels.txt":

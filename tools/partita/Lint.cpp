@@ -132,6 +132,8 @@ int runLint(const Words &words) {
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   line.quiet = true;
+  // In one pipe with the warnings, a buffer would cut lines in two.
+  llvm::outs().SetUnbuffered();
   line.options.pipeline.mustLearn = true;
   if (line.options.pipeline.precision == Precision::fp16 ||
       line.options.pipeline.attention == AttentionMode::fast) {

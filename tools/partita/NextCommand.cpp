@@ -154,8 +154,10 @@ Words lossOfEach(ArrayRef<TrainableOutput> outputs) {
 std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
   std::vector<Words> losses;
   // An output without a loss drifts as the layers before it are trained.
-  if (chosen.empty() && trial.outputs.size() > 1 &&
-      llvm::all_of(trial.outputs, std::mem_fn(&TrainableOutput::isEvident)))
+  // Beside a single evident one, the others may be states or features.
+  if (chosen.empty() &&
+      llvm::count_if(trial.outputs, std::mem_fn(&TrainableOutput::isEvident)) >
+          1)
     losses.push_back(lossOfEach(trial.outputs));
   auto output = llvm::find_if(trial.outputs, [&](const TrainableOutput &each) {
     return chosen.empty() || each.name == chosen;
@@ -221,6 +223,9 @@ void printNextCommand(llvm::raw_ostream &os, const ModelCommand &lint,
       trial.loss == "cross_entropy" && !trial.outputs.empty() &&
       !trial.outputs.front().isEvident)
     os << "labels      are taken for classes; for numbers, add --loss mse\n";
+  if (!options.hasLoss && !trial.report.roles.empty())
+    os << "own task    --num-labels N gives a classifier other classes, and "
+          "--loss FILE.onnx is any loss of the model's tensors\n";
   os << "data        " << trial.arrays << '\n';
   Words command = withFlags({"partita", "train"}, trial.words);
   if (lint.optionsForTraining.empty())

@@ -121,7 +121,8 @@ ClassList classesIn(const onnx::StringStringEntryProto &entry) {
   static constexpr StringRef kKeys[] = {
       "names",        "id2label",     "label2id",    "labels",
       "label_names",  "classes",      "class_names", "class_labels",
-      "class_to_idx", "idx_to_class", "categories"};
+      "class_to_idx", "idx_to_class", "categories",  "label_list",
+      "label_map",    "character"};
   return is_contained(kKeys, StringRef(entry.key()).lower())
              ? ClassList::parse(entry.value())
              : ClassList();

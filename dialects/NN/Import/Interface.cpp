@@ -162,6 +162,17 @@ void Importer::recordOpenAxes(ArrayRef<const onnx::ValueInfoProto *> outputs,
   };
   for (const DataInput &input : data.inputs) {
     Shape axes(input.overruledAxes);
+    for (int64_t axis : axes)
+      if (input.proto->type()
+              .tensor_type()
+              .shape()
+              .dim(int(axis))
+              .dim_value() == 1)
+        emitWarning(reporter.getFileLoc())
+            << "--shape enlarges dimension " << axis << " of input "
+            << quote(input.proto->name())
+            << " from 1; a graph for one frame of a stream may then apply the "
+               "result of one frame to all, so check its outputs at that size";
     if (opensBatch && input.batchAxis)
       axes.push_back(*input.batchAxis);
     record(*input.proto, axes);

@@ -291,7 +291,9 @@ LogicalResult LossFiles::open(ImportOptions &ofModel) {
     if (!is_contained(computed, name) && !listsName(graph.node(), name)) {
       Reporter(model.getContext(), model.getPath(), report.findings)
           .error("--loss: the model computes no tensor " + quote(name) + "; " +
-                 nearNames("tensors", name, computed));
+                 (StringRef(name).contains(',')
+                      ? "give each term a --loss of its own"
+                      : nearNames("tensors", name, computed)));
       return failure();
     }
 

@@ -438,8 +438,11 @@ void HeadEditor::adapt(NodeProto &node, int64_t axis) {
     return reporter.error(
         "--num-labels: the " + node.op_type() + " node of " +
         quote(node.output(0)) + " relies on the " + Twine(oldClasses) +
-        " outputs of the layer before it; name the scores of the classes with "
-        "--output, or export the model without that node");
+        " outputs of the layer before it, and cannot be adjusted; export the "
+        "model with the new classes, or without that node");
+  if (head.classes == 1 && isOneOfOps(node, {"Softmax", "LogSoftmax"}))
+    return reporter.error("--num-labels: the softmax of one class is always 1; "
+                          "for yes and no, pass --num-labels 2");
   if (isArithmeticNode(node)) {
     for (int input : {0, 1})
       resizeVector(node, input, axis,
@@ -471,6 +474,11 @@ bool HeadEditor::isRectified(const NodeProto &layer) const {
 void HeadEditor::replace(NodeProto &layer) {
   SmallVector<int64_t> shape = shapeOfStored(layer.input(1));
   oldClasses = classesOf(layer);
+  if (oldClasses == 1 && shape.size() > 2 && shape[0] == shape[1])
+    return reporter.error(
+        "--num-labels: the layer of " + quote(layer.output(0)) +
+        " only filters one channel, from which it cannot tell classes; export "
+        "the model with the new classes");
   // Layers of PyTorch start in this range.
   double bound = std::sqrt(double(oldClasses) /
                            double(mlir::ShapedType::getNumElements(
@@ -546,6 +554,7 @@ LogicalResult NewHead::attach(ModelFile &file, Reporter &reporter,
     return failure();
   };
   HeadEditor editor(file, *this, reporter);
+  const bool isChosen = !scores.empty();
   std::vector<std::string> tried = candidates.vec();
   for (const onnx::ValueInfoProto &output : file.getModel().graph().output())
     tried.push_back(output.name());
@@ -560,7 +569,7 @@ LogicalResult NewHead::attach(ModelFile &file, Reporter &reporter,
                   "that gives " +
                   quoteSome(scores.empty() ? tried : scores) +
                   " a score for each class; name the result of the last layer "
-                  "with --output");
+                  "with --output, or export a detector with the new classes");
   int64_t before = editor.classesOf(*layers[0]);
   if (any_of(layers, [&](const NodeProto *each) {
         return editor.classesOf(*each) != before;
@@ -572,6 +581,14 @@ LogicalResult NewHead::attach(ModelFile &file, Reporter &reporter,
   if (HubSource::of(file))
     return refuse("this model has a configuration that must fit its head; pass "
                   "the flag to partita-torch export");
+  // Heads for several scales share their classes, and other heads need not.
+  for (const std::string &name : isChosen ? std::vector<std::string>() : tried)
+    if (NodeProto *other = editor.findLayer(name);
+        other && other != layers[0] && editor.classesOf(*other) == before)
+      return refuse(quote(scores[0]) + " and " + quote(name) + " both have " +
+                    Twine(before) +
+                    " classes; name each head that gets the new ones with "
+                    "--loss TENSOR=cross_entropy or =bce");
   for (NodeProto *layer : layers)
     editor.replace(*layer);
   editor.finish();

@@ -109,6 +109,13 @@ void chooseDefaultLoss(Model &model, ModelOptions &options) {
   Value output =
       chooseOutput(model.module->lookupSymbol<func::FuncOp>("forward"),
                    model.report, pipeline.output);
+  // --num-labels tells which dimension has the classes.
+  if (const int64_t classes = options.import.numLabels;
+      output && classes > 1 && !pipeline.classAxis &&
+      pipeline.loss == "cross_entropy")
+    if (ArrayRef<int64_t> shape = nn::shapeOf(output);
+        shape.size() > 2 && shape[1] != classes && shape.back() == classes)
+      pipeline.classAxis = -1;
   bool asksForClasses = pipeline.classAxis || pipeline.ignoreIndex ||
                         pipeline.labelSmoothing > 0 ||
                         !pipeline.classWeights.empty();
