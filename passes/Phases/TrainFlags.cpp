@@ -312,10 +312,13 @@ static void bindFineTuning(CommandLine &line, PipelineOptions &options) {
 }
 
 void bindTrainOptions(CommandLine &line, PipelineOptions &options) {
-  line.heading("Training");
+  line.heading("Loss");
   bindLoss(line, options);
+  line.heading("Optimizer");
   bindOptimizer(line, options);
+  line.heading("Precision and kernels");
   bindPrecision(line, options);
+  line.heading("Training");
   // The modes are the importer's, which records them as --dropout.
   line.option("--dropout", "file|training|off|RATE",
               "which Dropout nodes are active: file (as exported, default), "

@@ -73,6 +73,12 @@ std::string optionRow(const CommandLine::Option &option,
                  text, kHelpColumn);
 }
 
+/// Ends the parsing at --help.
+struct CallForTopic : CLI::CallForAllHelp {
+  explicit CallForTopic(std::string topic) : topic(std::move(topic)) {}
+  std::string topic;
+};
+
 [[noreturn]] void refuse(const std::string &message) {
   throw CLI::ValidationError(message);
 }
@@ -312,7 +318,9 @@ CommandLine::Words CommandLine::normalize(const Words &words) const {
     if (name == "-h")
       throw CLI::CallForHelp();
     if (name == "--help")
-      throw CLI::CallForAllHelp();
+      throw CallForTopic(name != *word             ? word->substr(name.size() + 1)
+                         : word + 1 != words.end() ? word[1]
+                                                   : "");
     auto option =
         std::find_if(options.begin(), options.end(),
                      [&](const Option &each) { return each.name == name; });
@@ -358,8 +366,8 @@ CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
     return outcome;
   } catch (const CLI::CallForHelp &) {
     return {shortHelp(), ""};
-  } catch (const CLI::CallForAllHelp &) {
-    return {help(), ""};
+  } catch (const CallForTopic &call) {
+    return {helpOn(call.topic), ""};
   } catch (const CLI::Error &error) {
     return {"", error.what()};
   }
@@ -369,6 +377,12 @@ std::optional<int> CommandLine::parse(const Words &words) const {
   for (const Subcommand &each : subcommands)
     if (!words.empty() && words.front() == each.name)
       return each.run({words.begin() + 1, words.end()});
+  for (const Subcommand &each : subcommands)
+    if (words.size() > 1 && words[0] == "--help" && words[1] == each.name) {
+      Words rest = words;
+      rest.erase(rest.begin() + 1);
+      return each.run(rest);
+    }
   return report(parseSilently(words));
 }
 
@@ -398,6 +412,67 @@ std::string CommandLine::listOptions() const {
   return list + "--help\t\n";
 }
 
+std::vector<CommandLine::Section> CommandLine::sections() const {
+  std::vector<Section> all(1);
+  auto current = all.begin();
+  for (const Option &option : options) {
+    if (!option.set) {
+      current = std::find_if(all.begin(), all.end(), [&](const Section &each) {
+        return each.heading == option.help;
+      });
+      if (current == all.end())
+        current = all.insert(current, {option.help, "", {}});
+    } else if (!option.help.empty()) {
+      current->rows += optionRow(option, option.help);
+      current->names.push_back(option.name);
+    }
+  }
+  return all;
+}
+
+/// Returns "" for a help that is short enough without topics.
+std::string CommandLine::describeTopics() const {
+  constexpr std::size_t kFewestTopics = 4;
+  Words topics;
+  for (const Section &each : sections())
+    if (std::string phrase = asPhrase(each.heading); !each.heading.empty())
+      topics.push_back(phrase.substr(1, phrase.find(' ', 1) - 1));
+  return topics.size() < kFewestTopics
+             ? ""
+             : helpRow("",
+                       "--help TOPIC prints the section of a flag, or one of: " +
+                           CLI::detail::join(topics, ", "),
+                       0);
+}
+
+std::string CommandLine::helpOn(const std::string &topic) const {
+  // Scripts may have --help before the other words of a command.
+  std::string wanted = asPhrase(topic);
+  if (wanted == " " || topic.find_first_of("./") != std::string::npos ||
+      topic[0] == '-')
+    return help();
+  const std::string start = wanted.substr(0, wanted.size() - 1);
+  const std::function<bool(const Section &)> tests[] = {
+      [&](const Section &each) {
+        return asPhrase(each.heading).rfind(wanted, 0) == 0;
+      },
+      [&](const Section &each) {
+        return std::any_of(
+            each.names.begin(), each.names.end(),
+            [&](const std::string &name) { return asPhrase(name) == wanted; });
+      },
+      [&](const Section &each) {
+        return asPhrase(each.heading).find(start) != std::string::npos;
+      }};
+  const std::vector<Section> all = sections();
+  for (const auto &matches : tests)
+    if (auto found = std::find_if(all.begin(), all.end(), matches);
+        found != all.end())
+      return (found->heading.empty() ? "" : found->heading + ":\n") +
+             found->rows;
+  return help() + "\n'" + topic + "' is no topic, so this is the whole help.\n";
+}
+
 std::string CommandLine::help() const {
   std::string text =
       "usage: " + command + ' ' + usage + "\n\n" + helpRow("", summary, 0);
@@ -405,15 +480,14 @@ std::string CommandLine::help() const {
     text += "\ncommands:\n";
   for (const Subcommand &each : subcommands)
     text += helpRow("  " + each.name, each.help, kHelpColumn / 2);
-  for (const Option &option : options) {
-    if (!option.set)
-      text += '\n' + option.help + ":\n";
-    else if (!option.help.empty())
-      text += optionRow(option, option.help);
-  }
+  for (const Section &each : sections())
+    text += (each.heading.empty() ? "" : '\n' + each.heading + ":\n") + each.rows;
   if (!options.empty())
     text += helpRow("  --help", "print this text", kHelpColumn);
-  return closing.empty() ? text : text + '\n' + closing;
+  for (const std::string &block : {closing, describeTopics()})
+    if (!block.empty())
+      text += '\n' + block;
+  return text;
 }
 
 /// The short help lists only as many choices as fit on a line.
@@ -426,16 +500,26 @@ static CommandLine::Option withFewerChoices(CommandLine::Option option) {
 }
 
 std::string CommandLine::shortHelp() const {
-  std::string rows;
+  std::string first, rows;
+  for (const std::string &name : leading)
+    for (const Option &option : options)
+      if (option.name == name)
+        first += optionRow(
+            withFewerChoices(option),
+            option.brief.empty() ? option.help.substr(0, option.help.find(';'))
+                                 : option.brief);
   for (const Option &option : options)
-    if (!option.brief.empty())
+    if (!option.brief.empty() &&
+        std::count(leading.begin(), leading.end(), option.name) == 0)
       rows += optionRow(withFewerChoices(option), option.brief);
-  if (rows.empty())
+  if (first.empty() && rows.empty())
     return help();
   std::size_t end = summary.find(". ");
   return "usage: " + command + ' ' + usage + "\n\n" +
          helpRow("", summary.substr(0, end == summary.npos ? end : end + 1),
                  0) +
-         "\ncommon options:\n" + rows +
-         helpRow("  --help", "explain every option", kHelpColumn);
+         "\ncommon options:\n" + first + (first.empty() ? "" : "\n") + rows +
+         helpRow("  --help [TOPIC]",
+                 "explain every option, or those of a topic or flag",
+                 kHelpColumn);
 }

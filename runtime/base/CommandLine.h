@@ -110,8 +110,11 @@ public:
   /// No option takes such a value for a path.
   static bool isUrl(const std::string &path);
 
-  /// Starts a group of options in the help.
+  /// Starts a section of the help, or continues the one with this heading. Its
+  /// first word is a topic for --help.
   void heading(std::string text);
+  /// Names the options of the command's usual job, which -h lists first.
+  void leadWith(Words names) { leading = std::move(names); }
   /// These return the new option, which is valid until the next one is added.
   Option &custom(Option option);
   Option &option(std::string name, std::string value, std::string help,
@@ -176,6 +179,9 @@ public:
   /// Prints an outcome; returns the exit code if the program is to end.
   std::optional<int> report(const Outcome &outcome) const;
   std::string help() const;
+  /// Returns the section of the help that has a word in its heading, or else
+  /// the option of that name. Without one, it returns the whole help.
+  std::string helpOn(const std::string &topic) const;
   /// The common options on one screen, or `help` if none is marked as common.
   std::string shortHelp() const;
   /// Returns the option of this name, or null.
@@ -191,6 +197,13 @@ private:
     std::function<int(const Words &)> run;
   };
 
+  struct Section {
+    std::string heading, rows;
+    Words names;
+  };
+
+  std::vector<Section> sections() const;
+  std::string describeTopics() const;
   static std::string readInteger(const std::string &text, std::int64_t low,
                                  std::int64_t high, std::int64_t &value);
   Words normalize(const Words &words) const;
@@ -200,6 +213,7 @@ private:
   std::string command, usage, summary, closing;
   std::vector<Option> options;
   std::vector<Subcommand> subcommands;
+  Words leading;
   Words *operands = nullptr;
 };
 

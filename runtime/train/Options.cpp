@@ -119,10 +119,6 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       .common("passes over the data (default 1)");
   line.integer("--steps", "N", "stop after step N of the whole run", o.steps, 0)
       .common("stop after step N of the whole run");
-  std::ostringstream rate;
-  rate << "learning rate (default " << o.lr << ")";
-  line.number("--lr", "X", rate.str(), o.lr, 0).common(rate.str());
-  o.schedule.addOptions(line);
   line.integer("--seed", "N",
                "seed of sample order, dropout and synthetic data (default 0)",
                o.seed, 0);
@@ -134,6 +130,12 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
             "start from these moments (.safetensors), whose age "
             "--schedule-table gives",
             o.optimizerState, Path::input);
+
+  line.heading("Learning rate and its schedule");
+  std::ostringstream rate;
+  rate << "learning rate (default " << o.lr << ")";
+  line.number("--lr", "X", rate.str(), o.lr, 0).common(rate.str());
+  o.schedule.addOptions(line);
 
   line.heading("Checkpoints");
   line.text(
@@ -510,6 +512,7 @@ Options partita::parseOptions(int argc, const char *const *argv,
           " --data DIR [options]  (ranks are processes)",
       summaryOf(program));
   addProgramOptions(line, options, program);
+  line.leadWith({"--data", "--epochs", "--lr", "--save"});
   line.epilogue(epilogueOf(program));
   CommandLine::Outcome outcome =
       line.parseSilently({argv + (argc > 0), argv + argc});

@@ -31,6 +31,7 @@
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "tools/lib/Frontend/Version.h"
+#include "tools/lib/Launch/OpenChoices.h"
 #include "tools/lib/Sweep/PlanReport.h"
 #include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -467,6 +468,8 @@ int runCompile(const Words &words) {
   for (int phase = 0; phase <= int(Phase::source); ++phase)
     phases += formatv("  {0,-10}{1}\n", phaseName(Phase(phase)),
                       phaseDescription(Phase(phase)));
+  line.leadWith({"-o", "--batch", "--ranks", "--loss", "--optimizer", "--lr",
+                 "--target"});
   line.epilogue(phases + kSplitHelp);
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
@@ -478,7 +481,15 @@ int runCompile(const Words &words) {
 
   frontend::Context context(/*showRemarks=*/line.build.verbose);
   frontend::Model model = readModel(context, line.operands[0], line.options);
-  return model.module ? line.run(model) : kFailure;
+  if (!model.module)
+    return kFailure;
+  const int code = line.run(model);
+  // Stored IR may have its optimizer already, with any learning rate.
+  if (std::string note = launch::describeDefaultRate(line.options.pipeline);
+      code == kSuccess && writesProgram && !note.empty() &&
+      !frontend::isIrFile(line.operands[0]))
+    line.say() << "partita: note: " << note << ", here or to the program\n";
+  return code;
 }
 
 } // namespace partita::driver

@@ -243,6 +243,7 @@ int runDoctor(const Words &words) {
             "with --build-for: write their sources and the CPU's results to "
             "DIR instead, for a host without Partita",
             sources, CommandLine::Path::outputDirectory);
+  line.leadWith({"--full", "--target", "--hosts", "-o"});
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (!line.operands.empty())

@@ -169,6 +169,7 @@ int ExplainCommand::run() {
 
 int runExplain(const Words &words) {
   ExplainCommand line;
+  line.leadWith({"--layer", "--machine", "--batch", "--plan"});
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   if (line.layer.empty())

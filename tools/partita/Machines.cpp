@@ -234,6 +234,7 @@ int runMachines(const Words &words) {
                  "detect these hosts, with N devices each (default: this host, "
                  "and all GPUs)",
                  hosts, remote);
+  line.leadWith({"--detect", "--hosts", "--this-host"});
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (line.operands.size() > 1)

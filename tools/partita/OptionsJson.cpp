@@ -42,6 +42,10 @@ std::string groupOfOption(const Option &option, StringRef heading) {
   if (isAmong(option.name, {"--lr-schedule", "--warmup", "--min-lr",
                             "--lr-gamma", "--schedule-steps"}))
     return "schedule";
+  // Callers know these sections as one group.
+  if (isAmong(heading, {"Loss", "Optimizer", "Precision and kernels",
+                        "Learning rate and its schedule"}))
+    return "training";
   return heading.split(" (").first.lower();
 }
 

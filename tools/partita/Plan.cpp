@@ -148,6 +148,7 @@ int runPlan(const Words &words) {
           })
       .repeatable();
   line.toggle("--diff", "print how two plan files differ", isDiff);
+  line.leadWith({"--machine", "--batch", "--precision", "-o", "--html"});
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (isDiff) {

@@ -452,6 +452,7 @@ ProfileCommand::ProfileCommand()
 
 int runProfile(const Words &words) {
   ProfileCommand line;
+  line.leadWith({"-o", "--hosts", "--minutes", "--target"});
   if (std::optional<int> code = line.parse(words))
     return *code;
   size_t models = line.operands.size();

@@ -102,6 +102,7 @@ int runReport(const Words &words) {
             "by side",
             merged, Path::outputFile);
   line.addModelOptions();
+  line.leadWith({"--metrics", "--html"});
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (!metrics.empty() || !html.empty()) {

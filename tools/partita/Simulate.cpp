@@ -165,6 +165,7 @@ int SimulateCommand::runSweep(sweep::StepSimulator &simulator) {
 
 int runSimulate(const Words &words) {
   SimulateCommand line;
+  line.leadWith({"--machine", "--batch", "--layout", "--sweep", "--html"});
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   line.noteAttention();

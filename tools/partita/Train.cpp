@@ -267,6 +267,8 @@ int runTrain(const Words &words) {
                 {"--lr", "--seed", "--quiet"});
   borrowProgramOptions(line, training.programFlags,
                        PipelineOptions::kDefaultLr);
+  line.leadWith({"--data", "--batch", "--epochs", "--loss", "--optimizer",
+                 "--lr", "--eval-data", "-o"});
   line.epilogue(kTrainDefaults);
   // This is no declared option, which a config file could give as well.
   if (!words.empty() && words.front() == "--print-options")

@@ -25,6 +25,7 @@ Or step by step:
   partita export model.onnx --weights trained -o trained.onnx
 
 partita COMMAND -h lists the common options, and --help explains every option.
+--help TOPIC prints one section, as in partita train --help checkpoints.
 Exit codes: 0 success, 1 failure, 2 wrong usage.
 )";
 

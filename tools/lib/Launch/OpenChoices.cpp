@@ -10,6 +10,7 @@
 #include "passes/Phases/Settings.h"
 #include "runtime/checkpoint/Store.h"
 #include "runtime/io/NpyFile.h"
+#include "llvm/Support/FormatVariadic.h"
 
 namespace partita::launch {
 
@@ -26,12 +27,25 @@ static bool beganFolded(PipelineOptions options,
                             alpha->first + "=" + alpha->second);
 }
 
+std::string describeDefaultRate(const PipelineOptions &options) {
+  if (options.lr || !llvm::StringRef(options.optimizer).contains("adam"))
+    return "";
+  return llvm::formatv("{0} gets the default learning rate of {1}, where "
+                       "PyTorch has 0.001 and fine-tuning needs less; give --lr",
+                       options.optimizer, PipelineOptions::kDefaultLr);
+}
+
 OpenChoices::OpenChoices(const Training &training, PipelineOptions options,
                          const codegen::BuildOptions &build,
                          const CheckpointIndex *resumed)
     : attention(options.attention),
       foldsLoraScale(
           options.foldsLoraScale.value_or(beganFolded(options, resumed))) {
+  const Flags &flags = training.programFlags;
+  if (std::string note = describeDefaultRate(options);
+      !note.empty() && !resumed && !flags.find("--lr") &&
+      !flags.find("--schedule-table"))
+    training.say("note", note);
   if (attention != AttentionMode::automatic)
     return;
   attention = AttentionMode::reproducible;

@@ -32,6 +32,9 @@ private:
   bool foldsLoraScale;
 };
 
+/// Returns a note if Adam gets the default learning rate, which suits SGD, or "".
+std::string describeDefaultRate(const PipelineOptions &options);
+
 /// Returns the mean length of a token's sample in the packed rows of --data, or
 /// 0 if these are no arrays on this host.
 double meanSampleLength(const Flags &programFlags);

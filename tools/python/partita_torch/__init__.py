@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from .training.seeded_loader import SeededLoader
     from .workers.seeding import SeededDataset
 
+__version__ = "0.4.0"
+
 __all__ = [
     "InputError",
     "SeededDataset",

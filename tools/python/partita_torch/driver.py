@@ -122,6 +122,13 @@ def list_options() -> dict[str, str]:
     return {each["name"]: each["takes"] for each in _ask([], {})["options"]}
 
 
+def help_on(topic: str) -> str:
+    """Returns what `partita train --help TOPIC` prints."""
+    return subprocess.check_output(
+        [find_partita(), "train", f"--help={topic}"], text=True, errors="replace"
+    )
+
+
 def find_copies() -> tuple[int, int]:
     """Returns the rank and the count of the copies that a scheduler has started."""
     return _copies_in(_ask([], {}))

@@ -51,6 +51,40 @@ TEST_F(CommandLineTest, ListsWhatIsNotHidden) {
             "-o\tX\n--split\tX\n--help\t\n");
 }
 
+TEST_F(CommandLineTest, PrintsTheSectionOfATopic) {
+  std::string text;
+  for (auto [heading, name] : {std::pair("Gossip and DiLoCo", "--mix-every"),
+                               std::pair("Checkpoints", "--keep"),
+                               std::pair("Gossip and DiLoCo", "--outer-lr")}) {
+    line.heading(heading);
+    line.text(name, "X", "help", text);
+  }
+  auto helpOf = [&](const Words &words) {
+    return line.parseSilently(words).output;
+  };
+  const std::string section = "Gossip and DiLoCo:\n"
+                              "  --mix-every X           help\n"
+                              "  --outer-lr X            help\n";
+  for (const char *topic : {"gossip", "DiLoCo", "goss", "outer_lr"})
+    EXPECT_EQ(helpOf({"--help", topic}), section) << topic;
+  EXPECT_EQ(helpOf({"--help=gossip"}), section);
+  EXPECT_NE(line.help().find(section), std::string::npos);
+  for (const char *other : {"model.onnx", "--keep", ""})
+    EXPECT_EQ(helpOf({"--help", other}), line.help()) << other;
+  EXPECT_EQ(helpOf({"--help", "weather"}),
+            line.help() +
+                "\n'weather' is no topic, so this is the whole help.\n");
+}
+
+TEST_F(CommandLineTest, ShortHelpLeadsWithTheUsualJob) {
+  line.find("-o")->common("the output");
+  line.leadWith({"--split"});
+  EXPECT_NE(line.shortHelp().find("common options:\n"
+                                  "  --split X               help\n\n"
+                                  "  -o X                    the output\n"),
+            std::string::npos);
+}
+
 TEST_F(CommandLineTest, ASubcommandGetsTheRest) {
   CommandLine top("tool", "COMMAND", "");
   top.subcommand("run", "", [&](const Words &rest) {

@@ -12,6 +12,7 @@ from typing import Any
 
 from .. import driver
 from ..errors import InputError
+from . import train_help
 from .flags import (
     add_data_flags,
     add_model_flags,
@@ -56,6 +57,16 @@ class _Pass(argparse.Action):
         ]
 
 
+def _add_passed(
+    group: argparse._ActionsContainer, name: str, value: str, **shown: Any
+) -> None:
+    """`value` is what the help of `partita train` calls the flag's value."""
+    arity: Any = "?" if value.startswith("[=") else None if value else 0
+    group.add_argument(
+        name, action=_Pass, nargs=arity, default=argparse.SUPPRESS, **shown
+    )
+
+
 def _make_parser() -> tuple[
     argparse.ArgumentParser, dict[str, argparse.Action]
 ]:
@@ -64,10 +75,14 @@ def _make_parser() -> tuple[
         prog="partita-torch train",
         usage="%(prog)s MODEL DATA... [flags]\n       %(prog)s --config FILE [flags]",
         description=SUMMARY,
-        epilog="It also takes all options of 'partita train', such as --lora all-linear=8, "
-        "--lr, --epochs, --loss dpo, --weights, --hosts and --run-dir.",
+        epilog=train_help.EPILOGUE,
         allow_abbrev=False,
+        add_help=False,
     )
+    common = parser.add_argument_group(train_help.COMMON)
+    passed = driver.list_options()
+    for name, (metavar, text) in train_help.PASSED_FLAGS.items():
+        _add_passed(common, name, passed[name], metavar=metavar, help=text)
     add = parser.add_argument
     add("model", nargs="?", help="Hugging Face Hub name, or a folder")
     add(
@@ -76,6 +91,7 @@ def _make_parser() -> tuple[
         nargs="*",
         help="files as for tokenize, or a folder of images or arrays",
     )
+    add = common.add_argument
     add(
         "--config",
         type=Path,
@@ -89,12 +105,16 @@ def _make_parser() -> tuple[
         metavar="FILE",
         help="samples to evaluate on",
     )
-    add_shape_flags(parser, length="1024 if packed, else 128")
+    train_help.add_flags(common)
+    shapes = parser.add_argument_group("shapes")
+    add_shape_flags(shapes, length="1024 if packed, else 128")
+    add = shapes.add_argument
     add(
         "--pack-samples",
         action=argparse.BooleanOptionalAction,
         help="put several whole samples into a row (default: for causal language models)",
     )
+    add = parser.add_argument_group("checks").add_argument
     add(
         "--rehearse",
         action=argparse.BooleanOptionalAction,
@@ -110,18 +130,11 @@ def _make_parser() -> tuple[
     own = {
         each.dest: each
         for each in parser._actions
-        if each.dest not in ("help", "config")
+        if each.dest not in ("help", "config") and not isinstance(each, _Pass)
     }
-    for name, value in driver.list_options().items():
+    for name, value in passed.items():
         if name not in parser._option_string_actions and name != "--data":
-            arity: Any = "?" if value.startswith("[=") else None if value else 0
-            add(
-                name,
-                action=_Pass,
-                nargs=arity,
-                default=argparse.SUPPRESS,
-                help=argparse.SUPPRESS,
-            )
+            _add_passed(parser, name, value, help=argparse.SUPPRESS)
     parser.set_defaults(passed=[])
     return parser, own
 
