@@ -318,7 +318,7 @@ CommandLine::Words CommandLine::normalize(const Words &words) const {
     if (name == "-h")
       throw CLI::CallForHelp();
     if (name == "--help")
-      throw CallForTopic(name != *word             ? word->substr(name.size() + 1)
+      throw CallForTopic(name != *word ? word->substr(name.size() + 1)
                          : word + 1 != words.end() ? word[1]
                                                    : "");
     auto option =
@@ -439,10 +439,11 @@ std::string CommandLine::describeTopics() const {
       topics.push_back(phrase.substr(1, phrase.find(' ', 1) - 1));
   return topics.size() < kFewestTopics
              ? ""
-             : helpRow("",
-                       "--help TOPIC prints the section of a flag, or one of: " +
-                           CLI::detail::join(topics, ", "),
-                       0);
+             : helpRow(
+                   "",
+                   "--help TOPIC prints the section of a flag, or one of: " +
+                       CLI::detail::join(topics, ", "),
+                   0);
 }
 
 std::string CommandLine::helpOn(const std::string &topic) const {
@@ -481,7 +482,8 @@ std::string CommandLine::help() const {
   for (const Subcommand &each : subcommands)
     text += helpRow("  " + each.name, each.help, kHelpColumn / 2);
   for (const Section &each : sections())
-    text += (each.heading.empty() ? "" : '\n' + each.heading + ":\n") + each.rows;
+    text +=
+        (each.heading.empty() ? "" : '\n' + each.heading + ":\n") + each.rows;
   if (!options.empty())
     text += helpRow("  --help", "print this text", kHelpColumn);
   for (const std::string &block : {closing, describeTopics()})
@@ -504,10 +506,10 @@ std::string CommandLine::shortHelp() const {
   for (const std::string &name : leading)
     for (const Option &option : options)
       if (option.name == name)
-        first += optionRow(
-            withFewerChoices(option),
-            option.brief.empty() ? option.help.substr(0, option.help.find(';'))
-                                 : option.brief);
+        first += optionRow(withFewerChoices(option),
+                           option.brief.empty()
+                               ? option.help.substr(0, option.help.find(';'))
+                               : option.brief);
   for (const Option &option : options)
     if (!option.brief.empty() &&
         std::count(leading.begin(), leading.end(), option.name) == 0)

@@ -116,7 +116,7 @@ def test_a_project_in_one_command():
     write_json_lines("chats.jsonl", chats(41))
     said = tune(*flags, "--restart", "--no-rehearse")
     assert "rehears" not in said
-    assert "cached    model.run/inputs/model" in said and "wrote " in said
+    assert "cached    model.run/inputs/model" in said and "rows      " in said
 
 
 @pytest.mark.full

@@ -168,6 +168,30 @@ def test_the_command_has_its_own_keys_from_the_driver():
 
 
 @pytest.mark.full
+def help_of(capsys, *words):
+    with pytest.raises(SystemExit) as end:
+        train_request.parse(words)
+    assert end.value.code == 0
+    return capsys.readouterr().out
+
+
+def test_the_commands_help(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    short, whole = help_of(capsys, "-h"), help_of(capsys, "--help")
+    flags = [x.split()[0] for x in short.splitlines() if x.startswith("  -")]
+    assert flags[:3] == ["--lora", "--lr", "--epochs"]
+    assert len(short.splitlines()) <= 40
+    assert all(f"\n  {flag}" in whole for flag in flags)
+    for topic, heading in [
+        ("tokenize", "tokenize:"),
+        ("num_labels", "export:"),
+        ("memory", "Memory:"),
+        ("lr", "Learning rate and its schedule:"),
+    ]:
+        assert help_of(capsys, "--help", topic).startswith(heading)
+    assert help_of(capsys, "--help", "owner/model") == whole
+
+
 def test_a_file_trains_as_keywords_do():
     torch.manual_seed(0)
     module = torch.nn.Linear(4, 3)

@@ -110,8 +110,8 @@ void Compilation::addBuildOptions() {
        saveTemps, Path::outputDirectory);
   toggle("--quiet", "print errors only", quiet);
   toggle("--verbose",
-         "print the layers that a grid shorthand leaves replicated, and the "
-         "build commands",
+         "print the layers that a grid shorthand leaves replicated, the build "
+         "commands, and in partita train all that partita compile prints",
          build.verbose);
 }
 
@@ -169,10 +169,10 @@ int Compilation::run(const frontend::Model &model, Followers &further) {
     for (const std::string &finding : model.report.findings)
       say() << "partita: note: " << finding << '\n';
     auto [elements, count] = frontend::countParameters(module);
-    say() << formatv("imported  {0}: {1} nodes ({2} kept, {3} folded), {4} "
-                     "parameters with {5} elements\n",
-                     input, model.report.nodes, model.report.represented,
-                     model.report.folded, count, elements);
+    detail() << formatv("imported  {0}: {1} nodes ({2} kept, {3} folded), {4} "
+                        "parameters with {5} elements\n",
+                        input, model.report.nodes, model.report.represented,
+                        model.report.folded, count, elements);
     if (!advance(Phase::import) ||
         (last == Phase::source && !checkInputsHaveBatch(module)))
       return kFailure;
@@ -303,6 +303,21 @@ bool Compilation::advance(Phase phase) {
          followers->follow(phase, module, options.pipeline, save);
 }
 
+void Compilation::describeMemory() {
+  int64_t arena = 0, host = 0;
+  double outer = 0;
+  for (auto classOp : module.getOps<spmd::ClassOp>()) {
+    arena = std::max<int64_t>(arena, classOp.getArenaBytes().value_or(0));
+    host = std::max<int64_t>(host, classOp.getHostBytes());
+    outer =
+        std::max(outer, cost::outerStateBytesOf(module, classOp.getPipeRank()));
+  }
+  say() << "memory    up to " << formatBytes(double(arena)) << " for each rank";
+  if (double beside = double(host) + outer; beside > 0)
+    say() << ", and " << formatBytes(beside) << " more in its host's memory";
+  say() << '\n';
+}
+
 void Compilation::describeProgram() {
   for (auto classOp : module.getOps<spmd::ClassOp>()) {
     ArrayRef<int64_t> ranks = classOp.getRanks();
@@ -369,12 +384,15 @@ FailureOr<std::string> Compilation::prove() {
                  << '\n';
     return failure();
   }
-  say() << result.summary << '\n';
+  detail() << result.summary << '\n';
   return certificate;
 }
 
 int Compilation::writeProgram() {
-  describeProgram();
+  if (showsDetails())
+    describeProgram();
+  else
+    describeMemory();
   if (options.pipeline.forGpus &&
       options.pipeline.attention == AttentionMode::reproducible)
     if (std::string advice = adviseOnAttention(
@@ -397,8 +415,9 @@ int Compilation::writeProgram() {
     std::string stem = codegen::stemOfEntry(source.followers.size());
     source.extraFiles.emplace_back(stem + ".certificate.json",
                                    each.certificate);
-    say() << formatv("{0,-9} {1} {2}, proved to share the state\n", stem,
-                     each.request.trains ? "trains" : "evaluates", each.inputs);
+    detail() << formatv("{0,-9} {1} {2}, proved to share the state\n", stem,
+                        each.request.trains ? "trains" : "evaluates",
+                        each.inputs);
   }
   if (output.empty())
     return exitCode(

@@ -38,7 +38,7 @@ public:
 
   std::string emit, output, saveTemps, unproven = "refuse";
   bool quiet = false;
-  /// False if `output` is temporary.
+  /// False if `output` is temporary, as in partita train.
   bool namesOutput = true;
   /// If it is set, a file of this name in the program's source gets the
   /// simulated seconds of a step.
@@ -57,6 +57,12 @@ private:
   bool advanceTo(Phase done, Phase last);
   cost::DeviceKind typicalDevice() const;
   std::string planAsJson() const;
+  /// Who only wants a model trained cannot act on the compiler's statistics.
+  bool showsDetails() const { return namesOutput || build.verbose; }
+  llvm::raw_ostream &detail() const {
+    return showsDetails() ? say() : llvm::nulls();
+  }
+  void describeMemory();
   void describeProgram();
   mlir::FailureOr<std::string> prove();
   int writeProgram();

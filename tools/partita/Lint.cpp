@@ -129,8 +129,8 @@ int runLint(const Words &words) {
       "left out, which layers get fused kernels, and which others are slow. "
       "Ends with a command that trains the model.");
   line.addModelOptions();
-  line.leadWith({"--batch", "--dim", "--shape", "--loss", "--output",
-                 "--num-labels"});
+  line.leadWith(
+      {"--batch", "--dim", "--shape", "--loss", "--output", "--num-labels"});
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   line.quiet = true;

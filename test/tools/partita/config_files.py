@@ -179,6 +179,17 @@ def short_help():
         if "MODEL" in lines[0]:
             assert "--config" in flags, short
     assert {"--data", "--batch", "--lr"} <= set(run("train -h").split())
+    for command, first in ("train", "--data"), ("plan", "--machine"):
+        assert f"options:\n  {first} " in run(f"{command} -h")
+    whole = run("train --help")
+    topics = whole.partition("or one of:")[2].replace(",", " ").split()
+    sections = [run(f"train --help {topic}") for topic in topics]
+    # Each topic is another section, and together they have all flags.
+    assert all(whole.count(each) == 1 for each in sections)
+    assert len(set(sections)) == len(sections) > 20
+    flags = set(re.findall(r"^  (-[\w-]+)", "".join(sections), re.M))
+    assert flags | {"--help"} == set(re.findall(r"(?m)^\S+", run("train --list-options")))
+    assert run("--help train memory") == run("train --help memory")
 
 
 Path("in").mkdir()

@@ -152,7 +152,7 @@ def first_job_is_requeued():
         slurm.until(job, lambda: slurm.state(job) == "COMPLETED")
     said = Path("job.log").read_text()
     print(said)
-    assert said.count("exported  chats.run/inputs") <= 1 and "resum" in said
+    assert said.count("\nmodel     ") <= 1 and "resum" in said
     assert said.count("2 ranks as processes") == 2
     found, expected = (
         load_file(f"{run}.run/adapter/adapter_model.safetensors")

@@ -30,9 +30,10 @@ static bool beganFolded(PipelineOptions options,
 std::string describeDefaultRate(const PipelineOptions &options) {
   if (options.lr || !llvm::StringRef(options.optimizer).contains("adam"))
     return "";
-  return llvm::formatv("{0} gets the default learning rate of {1}, where "
-                       "PyTorch has 0.001 and fine-tuning needs less; give --lr",
-                       options.optimizer, PipelineOptions::kDefaultLr);
+  return llvm::formatv(
+      "{0} gets the default learning rate of {1}, where "
+      "PyTorch has 0.001 and fine-tuning needs less; give --lr",
+      options.optimizer, PipelineOptions::kDefaultLr);
 }
 
 OpenChoices::OpenChoices(const Training &training, PipelineOptions options,

@@ -32,7 +32,8 @@ private:
   bool foldsLoraScale;
 };
 
-/// Returns a note if Adam gets the default learning rate, which suits SGD, or "".
+/// Returns a note if Adam gets the default learning rate, which suits SGD, or
+/// "".
 std::string describeDefaultRate(const PipelineOptions &options);
 
 /// Returns the mean length of a token's sample in the packed rows of --data, or

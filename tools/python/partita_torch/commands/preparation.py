@@ -119,8 +119,10 @@ def export_model(flags: argparse.Namespace) -> str:
         )
     side_folders = write_side_files([*places.values()], flags.output)
     count = sum(parameter.numel() for parameter in module.parameters())
-    print(f"exported  {flags.output}: {type(module).__name__}, {count} weights")
-    if places:
+    # `partita-torch train` makes these files for itself, and so names none.
+    made = f"exported  {flags.output}:" if flags.advises else "model    "
+    print(f"{made} {type(module).__name__}, {count} weights")
+    if places and flags.advises:
         folder = next(iter(tensors.values())).file.parent
         print(f"weights   stay in {folder}; --copy-weights copies them")
     for side in side_folders:
@@ -133,7 +135,7 @@ def export_model(flags: argparse.Namespace) -> str:
     if loaded.fresh:
         layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
         print(f"new       {', '.join(layers)}, which --lora trains in full")
-    for name, value in inputs.items():
+    for name, value in inputs.items() if flags.advises else ():
         shape = [flags.batch or "batch", *value.shape[1:]]
         print(f"input     {name} [{', '.join(map(str, shape))}]")
     if "partita.image_options" in metadata:
@@ -161,9 +163,9 @@ def tokenize(flags: argparse.Namespace) -> data_folder.Summary:
     rows = "packed rows" if flags.pack_samples else "samples"
     positions = sum(array.rows * array.length for array in inputs)
     filled = done.tokens - done.dropped
+    made = f"wrote     {flags.output}:" if flags.advises else "rows     "
     print(
-        f"wrote     {flags.output}: {tokens.rows} "
-        f"{rows} of "
+        f"{made} {tokens.rows} {rows} of "
         f"{tokens.length} tokens, {done.truncated} truncated"
     )
     if done.held_out:
@@ -173,11 +175,12 @@ def tokenize(flags: argparse.Namespace) -> data_folder.Summary:
         )
     print(f"read      {done.samples} {done.kind} ({', '.join(done.layout)})")
     print(f"padding   {1 - filled / positions:.1%} of the positions")
-    print(
-        f"truncated {done.truncated / done.samples:.1%} of the samples, "
-        f"{done.dropped / done.tokens:.1%} of the tokens; the longest has "
-        f"{done.longest}"
-    )
+    if done.truncated or flags.advises:
+        print(
+            f"truncated {done.truncated / done.samples:.1%} of the samples, "
+            f"{done.dropped / done.tokens:.1%} of the tokens; the longest has "
+            f"{done.longest}"
+        )
     if done.labelled:
         print(f"labels    on {done.labelled / filled:.1%} of the tokens")
     if done.class_count:
