@@ -435,8 +435,9 @@ std::string CommandLine::describeTopics() const {
   constexpr std::size_t kFewestTopics = 4;
   Words topics;
   for (const Section &each : sections())
-    if (std::string phrase = asPhrase(each.heading); !each.heading.empty())
-      topics.push_back(phrase.substr(1, phrase.find(' ', 1) - 1));
+    if (!each.heading.empty())
+      topics.push_back(CLI::detail::to_lower(
+          each.heading.substr(0, each.heading.find(' '))));
   return topics.size() < kFewestTopics
              ? ""
              : helpRow(

@@ -73,6 +73,9 @@ def describe(command: str, anchors: dict[str, str]) -> Iterator[str]:
     groups: dict[str, list[str]] = {}
     notes = [prose(summary[0].upper() + summary[1:].removesuffix(".") + ".")]
     for block in blocks:
+        # The headings of the page are the topics.
+        if block.startswith("--help TOPIC"):
+            continue
         title, _, body = block.partition(":\n")
         if block.startswith("  -"):
             title, body = "options", block
@@ -85,7 +88,7 @@ def describe(command: str, anchors: dict[str, str]) -> Iterator[str]:
             groups.setdefault("" if plain else title, []).extend(
                 item(entry)
                 for entry in re.split(r"(?m)^  (?=\S)", body)[1:]
-                if not re.match(r"(-h, )?--help\s\s", entry)
+                if not re.match(r"(-h, )?--help( \[TOPIC\])?\s\s", entry)
             )
         else:
             notes.append(f"```text\n{block}\n```")

@@ -267,6 +267,9 @@ int runTrain(const Words &words) {
                 {"--lr", "--seed", "--quiet"});
   borrowProgramOptions(line, training.programFlags,
                        PipelineOptions::kDefaultLr);
+  // The run directory gives these their defaults, so few users need them.
+  for (const char *name : {"--checkpoint", "--resume", "--save"})
+    line.find(name)->brief.clear();
   line.leadWith({"--data", "--batch", "--epochs", "--loss", "--optimizer",
                  "--lr", "--eval-data", "-o"});
   line.epilogue(kTrainDefaults);
