@@ -132,17 +132,21 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
     if (!request.needs(input))
       continue;
     if (&input == imageInputOf(program)) {
-      data.sources[i] = makeImageSource(
-          request, input, data,
-          {withModelDefaults(program, request.images(), data.notes),
-           request.seed,
-           /*resizes=*/true},
-          folder->size(),
-          [folder](std::int64_t sample) { return folder->pathOf(sample); });
+      const ImageOptions images =
+          withModelDefaults(program, request.images(), data.notes);
+      data.sources[i] =
+          makeImageSource(request, input, data,
+                          {images, request.seed,
+                           /*resizes=*/true},
+                          folder->size(), [folder](std::int64_t sample) {
+                            return folder->pathOf(sample);
+                          });
       data.fileSources.push_back(data.sources[i].get());
       data.notes.push_back(
           data.name + " has " + std::to_string(data.samples) + " images" +
           (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));
+      if (isFloating(tensor.type) && images.mean.empty())
+        data.notes.back() += "; a pretrained model may also need --normalize";
     } else if (takesClass(program, input)) {
       std::vector<std::int64_t> numbers =
           numberClasses(request, input, *folder, data);

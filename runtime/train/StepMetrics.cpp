@@ -10,11 +10,13 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "io/TrainingNotes.h"
+#include "io/Json.h"
+#include "io/Settings.h"
 #include "train/Callback.h"
 #include "train/Variables.h"
 
 #include <cstring>
+#include <map>
 
 using namespace partita;
 
@@ -93,6 +95,8 @@ private:
                           gather(*each)[0]);
     if (run.isFirst())
       run.metrics->lossTerms(state.step, values);
+    if (run.isLoggingRank() && !std::exchange(hasComparedTerms, true))
+      warnOfUnequalTerms(values);
     if (!run.isLoggingRank() || state.step < plan->last)
       return;
     run.progress->finish();
@@ -103,9 +107,36 @@ private:
     std::printf(" in the last step\n");
   }
 
+  /// A squared error in hertz or pixels drowns a cross-entropy, whose head then
+  /// drifts although the loss falls. A weight shows that the user has chosen.
+  void warnOfUnequalTerms(
+      const std::vector<std::pair<std::string, double>> &values) const {
+    constexpr double kLargeLoss = 100, kLargeRatio = 1000;
+    Json weights;
+    if (parseJson(settingOf(program, kTermWeightsSetting), weights))
+      return;
+    std::map<double, std::string> bySize;
+    for (const auto &[name, value] : values)
+      if (memberOf(weights, "loss_" + name) == 1 && value > 0)
+        bySize.emplace(value, name);
+    if (bySize.empty())
+      return;
+    const auto &[least, drowned] = *bySize.begin();
+    const auto &[most, dominant] = *bySize.rbegin();
+    if (most < kLargeLoss || most < kLargeRatio * least)
+      return;
+    run.progress->finish();
+    std::fprintf(stderr,
+                 "warning: the term '%s' is %.3g and '%s' is %.3g, so the "
+                 "second hardly counts and may get worse; give the first a "
+                 "weight such as %.0e, as in --loss TENSOR=KIND:WEIGHT\n",
+                 dominant.c_str(), most, drowned.c_str(), least, least / most);
+  }
+
   /// Each is called LAYER.load and has a count for each expert.
   std::vector<const Tensor *> loads;
   std::vector<const Tensor *> terms;
+  bool hasComparedTerms = false;
 };
 
 } // namespace

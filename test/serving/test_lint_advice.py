@@ -112,6 +112,36 @@ def test_each_head_gets_its_loss():
     expect_accepted(said, *terms.split())
 
 
+@pytest.mark.parametrize("is_head", [True, False])
+def test_boxes_before_the_softmax_are_no_classes(is_head):
+    net = Net(x=["N", 4])
+    features = net.Relu(net.linear("x", 4, 5))
+    first = net.linear(features, 5, 4) if is_head else features
+    kind = net.Softmax(net.linear(features, 5, 2))
+    file = net.model()
+    file.graph.output.insert(0, onnx.helper.make_tensor_value_info(first, FLOAT, None))
+    onnx.save(file, "model.onnx")
+    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    expect_text(said, f"the file's softmax is '{kind}'")
+    if is_head:
+        terms = f"--loss {first}=mse --loss {kind}=cross_entropy"
+        expect_accepted(said, *terms.split())
+    else:
+        expect_accepted(said, "--output", kind)
+
+
+def test_a_term_that_drowns_another_gets_a_warning():
+    net = Net(x=["N", 4])
+    hertz, voiced = net.linear("x", 4, 1), net.Sigmoid(net.linear("x", 4, 1))
+    net.save()
+    ones = np.ones((4, 1), "f4")
+    np.savez("data.npz", x=randn(4, 4), **{hertz: 440 * ones, voiced: ones})
+    words = "partita train model.onnx --batch 4 --data data.npz --cache-dir cache"
+    words += f" --restart --loss {voiced}=bce --loss {hertz}=mse"
+    expect_text(run(*words.split()), f"warning: the term '{hertz}' is")
+    assert "hardly counts" not in run(*f"{words}:0.5".split())
+
+
 def test_a_decoded_number_is_no_logit():
     net = Net(x=["N", 4])
     net.Exp(net.linear("x", 4, 3))

@@ -11,6 +11,7 @@
 #include "dialects/NN/IR/Signature.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Probabilities.h"
+#include "tools/lib/Frontend/LossChoice.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
@@ -23,6 +24,8 @@ struct TrainableOutput {
   std::string name, loss;
   /// True if its activation tells the loss, which is otherwise a fallback.
   bool isEvident;
+  /// True if it has a last layer of its own.
+  bool isHead;
 };
 
 /// Returns the operations that compute the elements of `output`, apart from
@@ -62,13 +65,15 @@ std::string evidentLossOf(Value output) {
 
 std::vector<TrainableOutput> trainableOutputsOf(ModuleOp module) {
   auto forward = module.lookupSymbol<func::FuncOp>("forward");
+  const SmallVector<unsigned> heads = frontend::findHeads(forward);
   std::vector<TrainableOutput> outputs;
   for (auto [i, result] : llvm::enumerate(nn::resultsOf(forward))) {
     if (!nn::reachesWeight(result) || nn::shapeOf(result).empty())
       continue;
     std::string loss = evidentLossOf(result);
     outputs.push_back({nn::resultName(forward, i).str(),
-                       loss.empty() ? "mse" : loss, !loss.empty()});
+                       loss.empty() ? "mse" : loss, !loss.empty(),
+                       llvm::is_contained(heads, i)});
   }
   return outputs;
 }
@@ -154,11 +159,24 @@ Words lossOfEach(ArrayRef<TrainableOutput> outputs) {
 std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
   std::vector<Words> losses;
   // An output without a loss drifts as the layers before it are trained.
-  // Beside a single evident one, the others may be states or features.
-  if (chosen.empty() &&
-      llvm::count_if(trial.outputs, std::mem_fn(&TrainableOutput::isEvident)) >
-          1)
-    losses.push_back(lossOfEach(trial.outputs));
+  // Beside a single evident one, those that are no heads are states or
+  // features.
+  auto evident =
+      llvm::count_if(trial.outputs, std::mem_fn(&TrainableOutput::isEvident));
+  std::vector<TrainableOutput> trained = trial.outputs;
+  if (evident == 1)
+    llvm::erase_if(trained, [](const TrainableOutput &each) {
+      return !each.isEvident && !each.isHead;
+    });
+  if (chosen.empty() && evident > 0 && trained.size() > 1)
+    losses.push_back(lossOfEach(trained));
+  // Features are no logits, where a later output has a softmax or a sigmoid.
+  if (chosen.empty() && trained.size() == 1 && trained[0].isHead &&
+      trained[0].name != trial.outputs[0].name)
+    losses.push_back(
+        trained[0].loss == "cross_entropy"
+            ? Words{"--output", trained[0].name}
+            : Words{"--output", trained[0].name, "--loss", trained[0].loss});
   auto output = llvm::find_if(trial.outputs, [&](const TrainableOutput &each) {
     return chosen.empty() || each.name == chosen;
   });

@@ -157,7 +157,7 @@ void recordClassNames(const ModelFile &file, mlir::ModuleOp module) {
     addSetting(module, kClassNamesSetting, dumpJson(names));
 }
 
-void setClassNames(onnx::ModelProto &model, ArrayRef<std::string> names) {
+bool setClassNames(onnx::ModelProto &model, ArrayRef<std::string> names) {
   bool hasList = false;
   for (auto &entry : *model.mutable_metadata_props()) {
     ClassList list = classesIn(entry);
@@ -168,10 +168,11 @@ void setClassNames(onnx::ModelProto &model, ArrayRef<std::string> names) {
     }
   }
   if (hasList || onlyCount(names))
-    return;
+    return hasList;
   onnx::StringStringEntryProto &entry = *model.add_metadata_props();
   entry.set_key("id2label");
   entry.set_value(ClassList{names.vec(), ClassList::Form::byNumber}.str());
+  return false;
 }
 
 void adoptClassNames(onnx::ModelProto &model, StringRef note) {

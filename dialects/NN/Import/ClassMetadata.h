@@ -22,8 +22,8 @@ namespace partita::nn::importer {
 void recordClassNames(const ModelFile &file, mlir::ModuleOp module);
 
 /// Writes `names` under the keys and in the forms that the file has, or else as
-/// "id2label".
-void setClassNames(::onnx::ModelProto &model,
+/// "id2label". Returns whether the file had names.
+bool setClassNames(::onnx::ModelProto &model,
                    llvm::ArrayRef<std::string> names);
 
 /// Does so with the kClassesNote of trained weights, unless that has only

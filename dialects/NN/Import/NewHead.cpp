@@ -527,7 +527,9 @@ void HeadEditor::finish() {
     if (is_contained<StringRef>({"num_classes", "num_labels", "nc"},
                                 entry.key()))
       entry.set_value(itostr(head.classes));
-  setClassNames(file.getModel(), map_to_vector(seq(head.classes), itostr));
+  if (setClassNames(file.getModel(), map_to_vector(seq(head.classes), itostr)))
+    reporter.finding("the names of the old classes in the file's metadata give "
+                     "way to those of image folders, or else to numbers");
 }
 
 } // namespace
@@ -565,11 +567,13 @@ LogicalResult NewHead::attach(ModelFile &file, Reporter &reporter,
   for (const std::string &name : scores)
     layers.insert(editor.findLayer(name));
   if (layers.empty() || layers.contains(nullptr))
-    return refuse("found no Gemm, MatMul or Conv with floating-point weights "
-                  "that gives " +
-                  quoteSome(scores.empty() ? tried : scores) +
-                  " a score for each class; name the result of the last layer "
-                  "with --output, or export a detector with the new classes");
+    return refuse(
+        "found no Gemm, MatMul or Conv with floating-point weights "
+        "that gives " +
+        quoteSome(scores.empty() ? tried : scores) +
+        " a score for each class; name the result of the last layer "
+        "with --output. A detector cannot get other classes: train it "
+        "on some of its own by --loss FILE.onnx, or export it anew");
   int64_t before = editor.classesOf(*layers[0]);
   if (any_of(layers, [&](const NodeProto *each) {
         return editor.classesOf(*each) != before;

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Frontend/LossChoice.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Signature.h"
 #include "passes/Train/Probabilities.h"
 #include "passes/Train/RuleText.h"
@@ -57,6 +58,41 @@ static void useLossOfTask(nn::ImportReport &report, ModelOptions &options) {
   report.findings.push_back("the model was exported for " + report.task +
                             ", so it is trained with --loss " + pipeline.loss +
                             (pipeline.classAxis ? " --class-axis -1" : ""));
+}
+
+SmallVector<unsigned> findHeads(func::FuncOp forward) {
+  SmallVector<SetVector<Value>> ancestors;
+  DenseMap<Value, int> readers;
+  for (Value result : nn::resultsOf(forward))
+    for (Value each : ancestors.emplace_back(nn::ancestorsOf(result)))
+      ++readers[each];
+  auto isOwnWeight = [&](Value each) {
+    return each.getDefiningOp<nn::ReadOp>() && readers[each] == 1 &&
+           nn::reachesWeight(each);
+  };
+  SmallVector<unsigned> heads;
+  for (auto [i, values] : llvm::enumerate(ancestors))
+    if (llvm::any_of(values, isOwnWeight))
+      heads.push_back(i);
+  return heads;
+}
+
+/// The first output of a file with several heads may well hold boxes or
+/// features.
+static void warnOfOtherSoftmax(func::FuncOp forward, Value chosen) {
+  OperandRange results = nn::resultsOf(forward);
+  if (results.size() < 2 || softmaxAxisOf(chosen))
+    return;
+  auto index = unsigned(llvm::find(results, chosen) - results.begin());
+  const SmallVector<unsigned> heads = findHeads(forward);
+  const unsigned *other = llvm::find_if(
+      heads, [&](unsigned i) { return softmaxAxisOf(results[i]).has_value(); });
+  if (other != heads.end())
+    emitWarning(forward.getLoc())
+        << "the default loss takes '" << nn::resultName(forward, index)
+        << "' for scores of classes, although the file's softmax is '"
+        << nn::resultName(forward, *other)
+        << "'; choose with --output, or give each head a --loss TENSOR=KIND";
 }
 
 /// Returns the output that feeds the loss, or null. Some files put out their
@@ -106,9 +142,11 @@ void chooseDefaultLoss(Model &model, ModelOptions &options) {
   if (!pipeline.lossTerms.empty() ||
       StringRef(pipeline.loss).starts_with("output:"))
     return;
-  Value output =
-      chooseOutput(model.module->lookupSymbol<func::FuncOp>("forward"),
-                   model.report, pipeline.output);
+  auto forward = model.module->lookupSymbol<func::FuncOp>("forward");
+  const bool isDefault = !options.hasLoss && pipeline.output.empty();
+  Value output = chooseOutput(forward, model.report, pipeline.output);
+  if (output && isDefault && model.report.task.empty())
+    warnOfOtherSoftmax(forward, output);
   // --num-labels tells which dimension has the classes.
   if (const int64_t classes = options.import.numLabels;
       output && classes > 1 && !pipeline.classAxis &&
