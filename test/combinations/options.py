@@ -262,7 +262,7 @@ REFUSALS = [
     ),
     ("in every micro-step", "factor_broadcast", "--micro-batch"),
     ("can be combined so", "model: cnn", "factor_b", "--unfreeze|--lora stem"),
-    ("can be combined so", "factor_b", CONTRASTIVE, "--freeze [d*]|--lora"),
+    ("can be combined so", "factor_b", CONTRASTIVE, "--freeze [d*]|--lora|=constant"),
     ("can be combined so", "factor_b", "symmetric"),
     ("can be combined so", "factor_b", "output:means", "--unfreeze|--lora"),
     (

@@ -254,10 +254,10 @@ def test_every_flag_is_listed():
     assert check_flags() == []
 
 
-@pytest.mark.parametrize("name", TRAINED)
+@pytest.mark.parametrize("name", ["own", "transformer"])
 def test_some_pairs(name, pytestconfig, many_gpus):
     """This is the short form of the next test."""
-    expect_right(name, pytestconfig, most_trained=1, most_compared=3, most_rows=25)
+    expect_right(name, pytestconfig, most_trained=1, most_compared=1, most_rows=8)
 
 
 @pytest.mark.full

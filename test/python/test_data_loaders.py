@@ -83,6 +83,7 @@ def test_mixup_with_a_short_last_batch_resumes_bitwise(capsys):
     expect_state(resumed, whole, tolerance=0)
 
 
+@pytest.mark.full
 def test_a_shuffled_stream_of_datasets_resumes_under_another_plan():
     # A folder that the script has appended hides no library from the workers.
     Path("own").mkdir()

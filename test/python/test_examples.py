@@ -168,6 +168,7 @@ def test_unet():
     assert float(held_out) > 0.85 and float(in_pytorch) > 0.85
 
 
+@pytest.mark.full
 def test_gpt():
     ours, theirs = (float(follow(GPT + x).split()[-1]) for x in ("", " --loop"))
     assert ours < 2.5 and ours == pytest.approx(theirs, rel=0.01)

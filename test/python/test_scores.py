@@ -175,8 +175,10 @@ def expect_weights(folder, module, tolerance=1e-6):
     [
         "--ranks 3 --zero 1",
         "--ranks 2 --sync parameter_server --servers 1",
-        "--ranks 2 --sync parameter_server --servers 2",
-        "--ranks 2 --sync parameter_server --offload optimizer",
+        pytest.param("--ranks 2 --sync parameter_server --servers 2", marks=FULL),
+        pytest.param(
+            "--ranks 2 --sync parameter_server --offload optimizer", marks=FULL
+        ),
         pytest.param("--ranks 3 --zero 3 --state-shares 3,1,2", marks=FULL),
         pytest.param("--grid 2x2", marks=FULL),
         pytest.param("--pipeline 2 --micro-batch 2", marks=FULL),
@@ -225,7 +227,9 @@ def test_an_average_begins_at_its_parameter(programs):
         pytest.param(
             "--optimizer adamw --state-type bf16 --ranks 2 --zero 2", marks=FULL
         ),
-        "--optimizer adamw_8bit --state-type bf16 --target cuda",
+        pytest.param(
+            "--optimizer adamw_8bit --state-type bf16 --target cuda", marks=FULL
+        ),
         pytest.param(
             "--precision fp16 --loss-scale 8 --target cuda --ranks 2 --zero 3",
             marks=FULL,

@@ -58,6 +58,7 @@ def expect_optimizer(found, expected):
     )
 
 
+@pytest.mark.full
 def test_all_classes_and_schedulers_over_two_calls(capsys):
     def make():
         m = Sum(Layers() for _ in range(4))

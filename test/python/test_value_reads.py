@@ -48,7 +48,7 @@ def expect_in_onnxruntime(x, y):
     expect_close(found, y, "onnxruntime")
 
 
-@forms("cpu cuda", "cpu-plans")
+@forms("cpu", "cpu-plans cuda")
 def test_samples_stay_apart(h):
     module = Sum(
         make() for make in (*value_steps.BY_SAMPLE, value_steps.list_of_images)

@@ -95,6 +95,7 @@ def losses_of(result):
     return [row["loss"] for row in result["history"] if "loss" in row]
 
 
+@pytest.mark.full
 def test_twenty_steps_have_monais_losses():
     variables, start = run_guide(partita_torch.train, epochs=5)
     losses, dice = train_in_monai(variables, start, epochs=5)

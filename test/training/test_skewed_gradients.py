@@ -95,7 +95,7 @@ def test_resumes_from_zeros(h):
     expect_bounded(exact)
 
 
-@forms("cpu", full="cuda")
+@forms(full="cpu cuda")
 def test_other_optimizers(h):
     start, gradients = prepare()
     for flags, kind, settings in [

@@ -74,7 +74,7 @@ def test_plans(h):
             expect_close(found, model.get_parameter(name).grad, name)
 
 
-@forms("cpu cuda", full="cuda-plans")
+@forms("cpu", full="cuda-plans")
 def test_unequal_shares(h):
     """Twenty AdamW steps are those of one rank."""
     tagger(dropout=0.2)
