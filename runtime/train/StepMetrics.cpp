@@ -15,6 +15,8 @@
 #include "train/Callback.h"
 #include "train/Variables.h"
 
+#include <nlohmann/json.hpp>
+
 #include <cstring>
 #include <map>
 
