@@ -54,11 +54,18 @@ Scores ScoreSums::finish(World &world, std::int64_t samples) {
   return scores(samples);
 }
 
+std::map<std::string, double> partita::termWeightsOf(const Program &program) {
+  std::map<std::string, double> weights;
+  if (Json json; !parseJson(settingOf(program, kTermWeightsSetting), json))
+    for (const auto &each : json.items())
+      if (each.value().is_number())
+        weights[each.key()] = each.value().get<double>();
+  return weights;
+}
+
 Scores ScoreSums::scores(std::int64_t samples) const {
   Scores scores;
-  Json weights;
-  if (parseJson(settingOf(program, kTermWeightsSetting), weights))
-    weights = Json();
+  const std::map<std::string, double> weights = termWeightsOf(program);
   for (std::size_t i = 0; i < columns.size(); ++i) {
     const std::string &result = program.evalSums[i].name;
     if (result.rfind(sums::kMetric, 0) != 0)
@@ -67,15 +74,15 @@ Scores ScoreSums::scores(std::int64_t samples) const {
     std::vector<double> divisor = find(sums::kDivisor + name);
     double count = divisor.empty() ? double(samples) : divisor[0];
     double value = columns[i][0] / count;
-    const Json &weight = memberOf(weights, name);
+    const auto term = weights.find(name);
     // A single term would only repeat the loss.
-    if (!weight.is_number() || weights.size() > 1)
+    if (term == weights.end() || weights.size() > 1)
       scores.own.emplace_back(name, value);
     // A term whose labels are all ignored adds nothing.
-    if (weight.is_number())
+    if (term != weights.end())
       scores.sumOfTerms =
           scores.sumOfTerms.value_or(0) +
-          (weight == 0 || count == 0 ? 0 : weight.get<double>() * value);
+          (term->second == 0 || count == 0 ? 0 : term->second * value);
   }
   if (std::vector<double> fractions = find(sums::kFractions);
       !fractions.empty() && fractions[0] > 0)

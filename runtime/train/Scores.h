@@ -11,7 +11,12 @@
 #include "base/Tile.h"
 #include "partita/backend.h"
 
+#include <map>
+
 namespace partita {
+
+/// Returns the weight of each term of the loss, by the name of its metric.
+std::map<std::string, double> termWeightsOf(const Program &program);
 
 /// What follows from Program::evalSums.
 struct Scores {

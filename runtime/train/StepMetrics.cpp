@@ -10,12 +10,10 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "io/Json.h"
-#include "io/Settings.h"
+#include "io/TrainingNotes.h"
 #include "train/Callback.h"
+#include "train/Scores.h"
 #include "train/Variables.h"
-
-#include <nlohmann/json.hpp>
 
 #include <cstring>
 #include <map>
@@ -114,12 +112,10 @@ private:
   void warnOfUnequalTerms(
       const std::vector<std::pair<std::string, double>> &values) const {
     constexpr double kLargeLoss = 100, kLargeRatio = 1000;
-    Json weights;
-    if (parseJson(settingOf(program, kTermWeightsSetting), weights))
-      return;
+    std::map<std::string, double> weights = termWeightsOf(program);
     std::map<double, std::string> bySize;
     for (const auto &[name, value] : values)
-      if (memberOf(weights, "loss_" + name) == 1 && value > 0)
+      if (weights["loss_" + name] == 1 && value > 0)
         bySize.emplace(value, name);
     if (bySize.empty())
       return;
