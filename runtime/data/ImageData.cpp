@@ -142,11 +142,8 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
                             return folder->pathOf(sample);
                           });
       data.fileSources.push_back(data.sources[i].get());
-      data.notes.push_back(
-          data.name + " has " + std::to_string(data.samples) + " images" +
-          (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));
-      if (isFloating(tensor.type) && images.mean.empty())
-        data.notes.back() += "; a pretrained model may also need --normalize";
+      data.notes.push_back(data.name + " has " + std::to_string(data.samples) +
+                           " images" + describePixels(program, input, images));
     } else if (takesClass(program, input)) {
       std::vector<std::int64_t> numbers =
           numberClasses(request, input, *folder, data);

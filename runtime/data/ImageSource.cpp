@@ -120,3 +120,13 @@ partita::makeImageSource(const DataRequest &request, const Input &input,
   return std::make_unique<ImageSource>(
       request, input, data, std::move(augmentation), count, std::move(pathOf));
 }
+
+std::string partita::describePixels(const Program &program, const Input &input,
+                                    const ImageOptions &images) {
+  if (!isFloating(input.tensor.type))
+    return "";
+  std::string text = ", whose pixels are divided by 255";
+  if (images.mean.empty() && !isTarget(program, input))
+    text += "; a pretrained model may also need --normalize";
+  return text;
+}

@@ -173,9 +173,7 @@ void partita::openSampleFiles(const DataRequest &request,
                             return folder.pathOf(sample);
                           });
       data.notes.push_back(found + " images" +
-                           (isFloating(input.tensor.type)
-                                ? ", whose pixels are divided by 255"
-                                : ""));
+                           describePixels(program, input, own.options));
     } else {
       if (!folder.holdsPictures)
         data.notes.push_back(found + " files, each with one sample");

@@ -154,6 +154,13 @@ def write_pair(x, y, name="a", form="grey"):
     image.save(path(f"data/labels/{name}.png"), **options)
 
 
+def test_only_unnormalized_images_get_a_hint(programs):
+    write_pair(*pictures())
+    command = f"{programs(ROWS)} --data data --steps 1"
+    assert "may also need --normalize" in run(command)
+    assert "may also" not in run(f"{command} --normalize imagenet")
+
+
 def test_forms_of_masks(programs):
     pairs = [pictures(seed=i) for i in range(len(MASKS))]
     for i, form in enumerate(MASKS):
