@@ -449,13 +449,13 @@ int Compilation::writeProgram() {
   std::string directory = emit == "source" ? output : output + ".src";
   if (failed(codegen::emitProgram(module, source, directory)))
     return kFailure;
-  if (namesOutput)
+  if (!isIntermediate)
     say() << "emitted   " << directory << '\n';
   if (emit == "source")
     return kSuccess;
   if (llvm::Error error = codegen::buildProgram(directory, output, build))
     return fail(llvm::toString(std::move(error)));
-  if (namesOutput)
+  if (!isIntermediate)
     say() << "built     " << output
           << "; run it with --help to see what it can do\n";
   return kSuccess;

@@ -38,8 +38,8 @@ public:
 
   std::string emit, output, saveTemps, unproven = "refuse";
   bool quiet = false;
-  /// False if `output` is temporary, as in partita train.
-  bool namesOutput = true;
+  /// True if `output` is only a step on the way, as in partita train.
+  bool isIntermediate = false;
   /// If it is set, a file of this name in the program's source gets the
   /// simulated seconds of a step.
   std::string predictionFile;
@@ -58,7 +58,7 @@ private:
   cost::DeviceKind typicalDevice() const;
   std::string planAsJson() const;
   /// Who only wants a model trained cannot act on the compiler's statistics.
-  bool showsDetails() const { return namesOutput || build.verbose; }
+  bool showsDetails() const { return !isIntermediate || build.verbose; }
   llvm::raw_ostream &detail() const {
     return showsDetails() ? say() : llvm::nulls();
   }

@@ -54,7 +54,7 @@ public:
 
     compiler.build = target;
     compiler.output = program;
-    compiler.namesOutput = false;
+    compiler.isIntermediate = true;
     compiler.predictionFile = launch::kPredictionFile;
     bool isCompiled = compiler.run(*model, *followers) == kSuccess;
     // This runs in a child process, which ends without destructors.

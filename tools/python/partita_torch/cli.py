@@ -63,7 +63,7 @@ def _parse(argv: Sequence[str]) -> argparse.Namespace:
             "export and tokenize both need it",
         )
         add_flags(own)
-        own.set_defaults(sequence_length=128, advises=True)
+        own.set_defaults(sequence_length=128, is_own_command=True)
     # It has a parser of its own, which asks partita for most of its flags.
     commands.add_parser("train", help=SUMMARY)
     text = "copy the examples and their data to a folder"

@@ -120,9 +120,9 @@ def export_model(flags: argparse.Namespace) -> str:
     side_folders = write_side_files([*places.values()], flags.output)
     count = sum(parameter.numel() for parameter in module.parameters())
     # `partita-torch train` makes these files for itself, and so names none.
-    made = f"exported  {flags.output}:" if flags.advises else "model    "
+    made = f"exported  {flags.output}:" if flags.is_own_command else "model    "
     print(f"{made} {type(module).__name__}, {count} weights")
-    if places and flags.advises:
+    if places and flags.is_own_command:
         folder = next(iter(tensors.values())).file.parent
         print(f"weights   stay in {folder}; --copy-weights copies them")
     for side in side_folders:
@@ -135,13 +135,13 @@ def export_model(flags: argparse.Namespace) -> str:
     if loaded.fresh:
         layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
         print(f"new       {', '.join(layers)}, which --lora trains in full")
-    for name, value in inputs.items() if flags.advises else ():
+    for name, value in inputs.items() if flags.is_own_command else ():
         shape = [flags.batch or "batch", *value.shape[1:]]
         print(f"input     {name} [{', '.join(map(str, shape))}]")
     if "partita.image_options" in metadata:
         print(f"images    {metadata['partita.image_options']}")
     loss = pretrained.loss_flags(module, task) if task else ""
-    if loss and flags.advises:
+    if loss and flags.is_own_command:
         print(f"compile   with {loss}")
     for note in loaded.notes:
         print(f"note: {note}")
@@ -163,19 +163,19 @@ def tokenize(flags: argparse.Namespace) -> data_folder.Summary:
     rows = "packed rows" if flags.pack_samples else "samples"
     positions = sum(array.rows * array.length for array in inputs)
     filled = done.tokens - done.dropped
-    made = f"wrote     {flags.output}:" if flags.advises else "rows     "
+    made = f"wrote     {flags.output}:" if flags.is_own_command else "rows     "
     print(
         f"{made} {tokens.rows} {rows} of "
         f"{tokens.length} tokens, {done.truncated} truncated"
     )
     if done.held_out:
-        advice = "; give the folder to --eval-data too" * flags.advises
+        advice = "; give the folder to --eval-data too" * flags.is_own_command
         print(
             f"held out  {done.held_out['input_ids'].rows} {rows} in val{advice}"
         )
     print(f"read      {done.samples} {done.kind} ({', '.join(done.layout)})")
     print(f"padding   {1 - filled / positions:.1%} of the positions")
-    if done.truncated or flags.advises:
+    if done.truncated or flags.is_own_command:
         print(
             f"truncated {done.truncated / done.samples:.1%} of the samples, "
             f"{done.dropped / done.tokens:.1%} of the tokens; the longest has "
@@ -185,9 +185,9 @@ def tokenize(flags: argparse.Namespace) -> data_folder.Summary:
         print(f"labels    on {done.labelled / filled:.1%} of the tokens")
     if done.class_count:
         print(f"classes   {done.class_count}", *map(ascii, done.classes[:20]))
-    if isinstance(done.layout, Preference) and flags.advises:
+    if isinstance(done.layout, Preference) and flags.is_own_command:
         print("compile   with --loss dpo")
-    elif done.task and flags.advises:
+    elif done.task and flags.is_own_command:
         print(f"compile   with {pretrained.LOSSES[done.task]}")
     for note in done.notes:
         print(f"note: {note}")

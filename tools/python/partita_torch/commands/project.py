@@ -122,7 +122,7 @@ class Project:
         self, files: list[Path], **others: Any
     ) -> tuple[Path, dict[str, Any]]:
         flags = argparse.Namespace(
-            **vars(self._own) | others, files=files, advises=False
+            **vars(self._own) | others, files=files, is_own_command=False
         )
         names = [
             each.name
@@ -164,7 +164,7 @@ class Project:
         )
 
     def _export(self) -> tuple[Path, dict[str, Any]]:
-        flags = argparse.Namespace(**vars(self._own), batch=None, advises=False)
+        flags = argparse.Namespace(**vars(self._own), batch=None, is_own_command=False)
 
         def make(folder: Path) -> dict[str, Any]:
             flags.output = folder / f"{self._name}.onnx"
