@@ -109,9 +109,12 @@ class Program:
 
     @contextlib.contextmanager
     def _saved(self) -> Iterator[Path]:
-        file = self._folder.with_name(f"{self._folder.name}.onnx")
+        # A program is named after the file's stem. With the random part in the
+        # suffix, its source is the same each time, and ccache knows it again.
+        unique = self._folder.name.lstrip(".")
+        file = self._folder.with_name(f".rehearsal.{unique}")
         try:
-            ir.save(self._model, file)
+            ir.save(self._model, file, format="protobuf")
             yield file
         finally:
             file.unlink(missing_ok=True)
