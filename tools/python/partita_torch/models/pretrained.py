@@ -8,6 +8,7 @@ import contextlib
 import copy
 import json
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -354,6 +355,21 @@ def _load_transformers(
     return loaded
 
 
+@contextlib.contextmanager
+def _showing_only_slow_progress() -> Iterator[None]:
+    """Most loads take a moment, and their bars would only fill the screen."""
+    from transformers.utils.logging import set_tqdm_hook
+
+    former = set_tqdm_hook(
+        lambda make, words, options: make(*words, **options | {"delay": 5})
+    )
+    try:
+        yield
+    finally:
+        set_tqdm_hook(former)
+
+
+@_showing_only_slow_progress()
 def _load_weights(
     name: str,
     auto: Any,
