@@ -6,10 +6,10 @@
 # ===----------------------------------------------------------------------===#
 """The real cuDNN has a good engine for each tile of real convolutions.
 
-usage: convolutions.py SM...
+usage: convolutions.py [--installed] SM...
 
-It asks the cuDNN that PyTorch installs and the one that this build links. It
-needs no GPU, and checks no computed number.
+It asks the cuDNN that PyTorch installs and, without --installed, the one that
+this build links. It needs no GPU, and checks no computed number.
 """
 
 import importlib.util
@@ -153,9 +153,10 @@ def check(capability, env, excused=()):
 if __name__ == "__main__":
     compare_errata()
     check_beside_another_cudnn()
-    for capability in map(int, sys.argv[1:]):
+    for capability in map(int, filter(str.isdigit, sys.argv[1:])):
         check(capability, environment())
         # cuDNN 9.19 lists no engine on tensor cores for these gradients, and
         # only engine 0 for some tiles of the second.
         excused = (90, "dilated", 2), (100, "depthwise volumes", 1)
-        check(capability, environment_for(linked_cudnn()), excused)
+        if "--installed" not in sys.argv:
+            check(capability, environment_for(linked_cudnn()), excused)

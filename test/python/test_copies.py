@@ -13,7 +13,11 @@ pytestmark = pytest.mark.requires("mpi", "not-sanitized")
 
 @pytest.mark.parametrize(
     "cases",
-    ["loop refusals", pytest.param("stops", marks=pytest.mark.full)],
+    [
+        "loop",
+        pytest.param("refusals", marks=pytest.mark.full),
+        pytest.param("stops", marks=pytest.mark.full),
+    ],
 )
 def test_ddp_script(cases, monkeypatch):
     monkeypatch.setenv("GLOO_SOCKET_IFNAME", "lo")

@@ -133,6 +133,7 @@ def padding_collator(side="right"):
     return collate
 
 
+@pytest.mark.full
 def test_a_longer_batch_ends_the_run_and_a_larger_limit_resumes_it(capsys):
     loader = DataLoader(
         texts(2, 3, 4, 2, 1, 5, 7, 3, 2, 2), 2, collate_fn=padding_collator()

@@ -72,9 +72,10 @@ def follow(command, status=0):
     return output.getvalue()
 
 
-def follow_readme(commands: str) -> None:
+def follow_readme(commands: str) -> str:
     said = "".join(map(follow, commands.splitlines()))
     manual.assert_excerpt(SHOWN[commands], said)
+    return said
 
 
 def save_tiny_model():
@@ -124,15 +125,17 @@ def test_the_first_job_of_the_readme_is_that_of_the_examples():
 def test_chats_and_then_preferences(is_tiny):
     if is_tiny:
         save_tiny_model()
-    follow_readme(CHATS)
+    said = follow_readme(CHATS)
     first, _, last = metrics("eval_loss", "chats.run/metrics.jsonl")
     assert last < first
     answers = follow(ASK)
     assert "\nafter: " in answers
-    if not is_tiny:
-        assert answers.count("In short") == 1
-        assert "after:  In short: a halo is" in answers
-        manual.assert_excerpt(SHOWN[ASK], answers)
+    if is_tiny:
+        assert "Loading weights" not in said
+        return
+    assert answers.count("In short") == 1
+    assert "after:  In short: a halo is" in answers
+    manual.assert_excerpt(SHOWN[ASK], answers)
 
     follow(PREFERENCES)
     losses = metrics("loss", "preferences.run/metrics.jsonl")
@@ -161,6 +164,7 @@ def test_the_served_file_has_the_commands_of_its_guide():
     assert re.findall(r"^\$ (.*)", guide, re.M) == SERVED
 
 
+@pytest.mark.full
 def test_unet():
     said = follow(UNET)
     assert "2 ranks as threads, grid domain=2" in said

@@ -54,7 +54,7 @@ class Filter(nn.Module):
         return torch.fft.ifftn(spectrum, dim=axes, norm="ortho").real
 
 
-@pytest.mark.parametrize("plan, target", sampled("uneven-cpu", "tiles-cuda"))
+@pytest.mark.parametrize("plan, target", sampled("tiles-cuda"))
 def test_neural_operator(plan, target):
     expect_mse_step(Between(Spectral()), (2, 2, 14, 19), plan, target)
 

@@ -61,6 +61,7 @@ def samples_in(folder):
     ]
 
 
+@pytest.mark.full
 def test_a_project_in_one_command():
     save_tokenizer()
     save_model()

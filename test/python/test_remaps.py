@@ -72,7 +72,7 @@ def test_padding_roll_and_resize(plan, target):
     expect_mse_step(net, (2, 2, 25, 14), plan, target)
 
 
-@pytest.mark.parametrize("plan, target", sampled("rows-cpu"))
+@pytest.mark.parametrize("plan, target", sampled())
 def test_resize_and_adaptive_pooling(plan, target):
     net = all_moves("nearest", "bilinear", "area", "bicubic", "largest")
     expect_mse_step(net, (1, 2, 25, 14), plan, target)

@@ -153,6 +153,7 @@ def test_changes_arrive_under_any_plan(plan):
     expect_optimizer(ours["optimizer"], theirs["optimizer"])
 
 
+@pytest.mark.full
 def test_a_global_that_workers_would_miss_stops_the_run(monkeypatch):
     Path("shifted.py").write_text(
         "SHIFT = 0\n"
@@ -172,6 +173,7 @@ def test_a_global_that_workers_would_miss_stops_the_run(monkeypatch):
     assert result["loss"] == pytest.approx(expected, rel=1e-5)
 
 
+@pytest.mark.full
 def test_a_step_reads_its_counts_through_sigterm(capsys):
     def step(module, batch, step, epoch):
         warm = min(1, step / 4) + math.cos(step / 3) ** 2 + 0.5**epoch

@@ -113,6 +113,7 @@ def test_iterables_give_their_batches_in_each_pass():
         inner_data(iter(DataLoader(range(4))))
 
 
+@pytest.mark.full
 def test_a_word_that_changes_ends_the_run():
     def collate(rows):
         return *default_collate(rows)[:2], "late" if len(

@@ -135,6 +135,7 @@ def test_buckets_are_few_and_cheap():
     assert choose_buckets([top] * 100, top, most=6) == [top]
 
 
+@pytest.mark.full
 def test_the_rest_of_an_accumulation_is_a_step():
     loader = DataLoader(pairs(10), 2, shuffle=True)
     result = expect_loop(
@@ -278,9 +279,8 @@ def test_evaluation_has_class_numbers_where_training_mixes_them():
     assert result["eval_accuracy"] == pytest.approx(accuracy)
 
 
-@pytest.mark.parametrize(
-    "step", [None, pytest.param(classify, marks=pytest.mark.full)]
-)
+@pytest.mark.full
+@pytest.mark.parametrize("step", [None, classify])
 def test_a_dataset_is_evaluated_at_its_own_size_and_labels(step):
     mixed = [(x, torch.randn(3).softmax(0)) for x, _ in images((4, 4))]
     module, held_out = convolutions(), images((8, 10), each=5)

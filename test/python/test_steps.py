@@ -240,6 +240,7 @@ def files_of(folder):
     return {x: x.read_bytes() for x in Path(folder).rglob("*") if x.is_file()}
 
 
+@pytest.mark.full
 def test_calls_share_a_run_directory():
     module, data = Layers(), [(*each, i) for i, each in enumerate(pairs())]
     call = functools.partial(

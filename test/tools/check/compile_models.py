@@ -6,7 +6,7 @@
 #===----------------------------------------------------------------------===#
 """Writes OUT/MODEL-GRID.json for every model under several grids.
 
-    compile_models.py partita MODELS OUT
+    compile_models.py partita MODELS OUT [MODEL...]
 """
 
 import pathlib
@@ -38,9 +38,9 @@ GRIDS = {
 
 
 def main():
-    partita, models, out = sys.argv[1:]
+    partita, models, out, *chosen = sys.argv[1:]
     good = True
-    for model in MODELS:
+    for model in chosen or MODELS:
         for name, options in GRIDS.items():
             command = [partita, "compile",
                        str(pathlib.Path(models) / f"{model}.onnx"), *options,
