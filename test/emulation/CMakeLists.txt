@@ -185,6 +185,7 @@ partita_add_unit_test(EmulatedKernelTests
   unit/TiledAttentionTest.cpp
   unit/SettingsForKernels.cpp
   RUNTIME
+  SLOW wide_3x3
   LINK PartitaEmulatedRuntime)
 
 # What cuBLASLt may not have an algorithm for, a kernel does behind the product.
