@@ -114,6 +114,7 @@ def test_an_interrupted_call_resumes(train, monkeypatch, capsys):
     assert torch.equal(net.layer.weight, unbroken.layer.weight)
 
 
+@pytest.mark.full
 def test_an_argument_that_is_never_read(train):
     class Second(nn.Linear):
         def forward(self, first, second):

@@ -204,6 +204,7 @@ def test_a_step_reads_its_counts_through_sigterm(capsys):
     expect_state(ours, theirs)
 
 
+@pytest.mark.full
 def test_another_rate_begins_anew_and_names_the_run(capsys):
     def fail(*_):
         raise Failure
