@@ -25,6 +25,7 @@ from harness import (
     tokenize,
     train,
 )
+from partita_torch.models.preprocessing import resized_processor
 from PIL import Image
 
 CHAT = [
@@ -121,3 +122,28 @@ def test_image_classifier_has_the_names_of_its_folders():
     run("partita train model.onnx --data images --batch 2 --cache-dir cache")
     tuned = timm.create_model("local-dir:model.run/model", pretrained=True)
     assert tuned.pretrained_cfg["label_names"] == ["bird", "cat"]
+    found = timm.data.resolve_model_data_config(tuned, use_test_size=True)
+    assert tuple(found["input_size"]) == (3, 32, 32)
+
+
+def test_an_image_processor_gives_the_trained_size():
+    config = transformers.ResNetConfig(embedding_size=4, hidden_sizes=[4], depths=[1])
+    transformers.ResNetForImageClassification(config).save_pretrained("hub")
+    transformers.ConvNextImageProcessor(size=224).save_pretrained("hub")
+    export("--image-size", 32)
+    export_result("hf", "tuned", weights="hub/model.safetensors")
+    processor = transformers.AutoImageProcessor.from_pretrained("tuned")
+    (pixels,) = processor(Image.new("RGB", (90, 60)))["pixel_values"]
+    assert pixels.shape == (3, 32, 32)
+
+
+@pytest.mark.parametrize("size", [64, 448])
+@pytest.mark.parametrize(
+    "kind", ["ViT", "DeiT", "Bit", "ConvNext", "PoolFormer", "Levit", "MobileViT"]
+)
+def test_image_processors_take_another_size(kind, size):
+    make = getattr(transformers, f"{kind}ImageProcessor")
+    make().save_pretrained("hub")
+    processor = make(**resized_processor("hub", (size, size)))
+    (pixels,) = processor(Image.new("RGB", (90, 60)))["pixel_values"]
+    assert pixels.shape == (3, size, size)

@@ -113,6 +113,17 @@ void addChatFiles(Files &files, const Json &chat, const HubSource &source) {
     }
 }
 
+/// At the source's size, a model that was tuned at another one may be useless.
+void addImageProcessor(Files &files, const HubSource &source) {
+  constexpr char kName[] = "preprocessor_config.json";
+  Json changes = jsonOrNull(source.imageProcessor),
+       settings = readJson(source, kName);
+  if (!changes.is_object() || changes.empty() || !settings.is_object())
+    return;
+  settings.update(changes);
+  files[kName] = textOf(settings);
+}
+
 void nameClasses(Json &config, const Json &classes) {
   if (config.contains("architecture")) {
     if (memberOf(config, "num_classes") == classes.size()) {
@@ -165,6 +176,7 @@ Files settingsFilesOf(const TrainedModel &model, const HubSource &source) {
     files["classes.json"] = textOf(classes);
   if (Json chat = noteOf(model, kChatNote); chat.is_object())
     addChatFiles(files, chat, source);
+  addImageProcessor(files, source);
   return files;
 }
 

@@ -37,7 +37,8 @@ std::optional<HubSource> HubSource::of(const ModelFile &file) {
                    stringOrEmpty(memberOf(json, "folder")),
                    dumpJson(memberOf(json, "config")),
                    stringOrEmpty(memberOf(json, "dtype")),
-                   {}};
+                   {},
+                   dumpJson(memberOf(json, "image_processor"))};
   for (const Json &name : memberOf(json, "fresh"))
     source.fresh.push_back(stringOrEmpty(name));
   // The model and its source may have been moved together.

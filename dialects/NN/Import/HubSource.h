@@ -38,6 +38,9 @@ struct HubSource {
   std::string type;
   /// The parameters that the stored model lacks, such as a new head.
   std::vector<std::string> fresh;
+  /// A JSON object with the settings of the image processor that the export has
+  /// changed, such as its size.
+  std::string imageProcessor;
 };
 
 /// Turns the inputs that stand for stored weights into initializers, whose

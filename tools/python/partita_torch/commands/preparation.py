@@ -61,8 +61,9 @@ def export_model(flags: argparse.Namespace) -> str:
     )
     task = pretrained.task_of_module(module) or flags.task
     metadata = {"partita.task": task} if task else {}
+    image = inputs["pixel_values"].shape[1:] if "pixel_values" in inputs else ()
     metadata["partita.source"] = hub.describe_source(
-        flags.model, loaded, tensors, flags.output
+        flags.model, loaded, tensors, flags.output, image
     )
     if head := head_parameters(loaded, task):
         metadata["partita.head"] = json.dumps(head)
@@ -78,10 +79,8 @@ def export_model(flags: argparse.Namespace) -> str:
             metadata["partita.tokenizer"] = fingerprint(
                 load_tokenizer(flags.model)
             )
-    if "pixel_values" in inputs:
-        size = inputs["pixel_values"].shape[2:]
-        if options := image_options(flags.model, module, size):
-            metadata["partita.image_options"] = options
+    if image and (options := image_options(flags.model, module, image[1:])):
+        metadata["partita.image_options"] = options
     from ..exporter import export
     from ..models.side_files import place_of, write_side_files
 

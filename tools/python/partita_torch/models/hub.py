@@ -9,13 +9,14 @@ import copy
 import dataclasses
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ..errors import InputError, summary
 from . import four_bit
 from .block_scaled import Scaled
+from .preprocessing import resized_processor
 
 if TYPE_CHECKING:
     import torch
@@ -149,9 +150,16 @@ def is_worth_copying(tensors: dict[str, StoredTensor]) -> bool:
 
 
 def describe_source(
-    name: str, loaded: Pretrained, tensors: dict[str, StoredTensor], model: Path
+    name: str,
+    loaded: Pretrained,
+    tensors: dict[str, StoredTensor],
+    model: Path,
+    image: Sequence[int],
 ) -> str:
-    """The metadata from which `partita export` writes a folder for the Hub."""
+    """The metadata from which `partita export` writes a folder for the Hub.
+
+    `image` has the channels, height and width of an image model's input.
+    """
     from huggingface_hub import hf_hub_download
 
     module = loaded.module
@@ -166,7 +174,7 @@ def describe_source(
     source = {
         "name": str(folder) if is_local else name,
         "folder": str(folder),
-        "config": _timm_config(original, module)
+        "config": _timm_config(original, module, image)
         if is_timm
         else _transformers_config(original, module),
         "dtype": _commonest_type(tensors),
@@ -174,6 +182,8 @@ def describe_source(
         # The two folders may be moved together.
         "beside": os.path.relpath(folder, model.resolve().parent),
     }
+    if image and not is_timm:
+        source["image_processor"] = resized_processor(name, image[1:])
     return json.dumps(source)
 
 
@@ -203,14 +213,19 @@ def _commonest_type(tensors: dict[str, StoredTensor]) -> str:
     return max(sorted(set(floats)), key=floats.count, default="F32")
 
 
-def _timm_config(original: Any, module: Any) -> Any:
-    config = original | {"num_classes": module.num_classes}
+def _timm_config(original: Any, module: Any, image: Sequence[int]) -> Any:
+    config = copy.deepcopy(original) | {"num_classes": module.num_classes}
+    # Older files have no such section.
+    settings = config.get("pretrained_cfg", config)
     if original.get("num_classes") != module.num_classes:
         config.pop("label_names", None)
         config.pop("label_descriptions", None)
-        config["pretrained_cfg"] = config.get("pretrained_cfg", {}) | {
-            "num_classes": module.num_classes
-        }
+        settings["num_classes"] = module.num_classes
+    if list(image) != list(module.pretrained_cfg["input_size"]):
+        settings["input_size"] = list(image)
+        # These belong to the former size, and timm's scripts would prefer them.
+        for key in "test_input_size", "test_crop_pct", "pool_size":
+            settings.pop(key, None)
     return config
 
 

@@ -51,6 +51,41 @@ def image_options(name: str, module: Any, size: Sequence[int]) -> str:
     return " ".join(words)
 
 
+def resized_processor(name: str, size: Sequence[int]) -> dict[str, Any]:
+    """The settings that make the image processor give images of `size`."""
+    try:
+        settings = _processor_settings(name)
+    except (OSError, ValueError):
+        return {}
+    sizes = {
+        key: {side: x for side, x in dict(settings[key]).items() if x}
+        for key in ("size", "crop_size")
+        if settings.get(key)
+    }
+    is_cropped = settings.get("do_center_crop") and "crop_size" in sizes
+    last = sizes.get("crop_size" if is_cropped else "size", {})
+    height = last.get("height") or last.get("shortest_edge")
+    if not height or [height, last.get("width", height)] == list(size):
+        return {}
+    factors = {"width": size[1] / last.get("width", height)}
+    return {
+        key: {
+            side: round(x * factors.get(side, size[0] / height))
+            for side, x in sides.items()
+        }
+        for key, sides in sizes.items()
+    }
+
+
+def _processor_settings(name: str) -> dict[str, Any]:
+    import transformers
+
+    processor = transformers.AutoImageProcessor.from_pretrained(
+        name, trust_remote_code=False
+    )
+    return dict(processor.to_dict())
+
+
 def _timm_steps(module: Any, size: Sequence[int]) -> _Steps:
     import timm.data
 
@@ -69,12 +104,8 @@ def _timm_steps(module: Any, size: Sequence[int]) -> _Steps:
 
 
 def _transformers_steps(name: str, size: Sequence[int]) -> _Steps | None:
-    import transformers
-
     try:
-        processor = transformers.AutoImageProcessor.from_pretrained(
-            name, trust_remote_code=False
-        )
+        settings = _processor_settings(name)
     except (OSError, ValueError) as error:
         warnings.warn(
             f"'{name}' has no image processor ({summary(error):.80}); give the "
@@ -82,7 +113,6 @@ def _transformers_steps(name: str, size: Sequence[int]) -> _Steps | None:
             stacklevel=3,
         )
         return None
-    settings = processor.to_dict()
     mean, deviation = [0.0], [1.0]
     if settings.get("do_normalize"):
         mean, deviation = (
