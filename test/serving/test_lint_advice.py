@@ -90,6 +90,20 @@ def test_one_number_for_each_sample():
     expect_accepted(said, "--batch", "8", "--loss", "mse")
 
 
+def test_features_of_an_encoder_are_no_classes():
+    net = Net(x=["N", 6, 4])
+    # Files before opset 17 spell a layer norm out.
+    x = net.linear("x", 4, 5)
+    centred = net.Sub(x, net.ReduceMean(x, [-1]))
+    variance = net.ReduceMean(net.Pow(centred, 2.0), [-1])
+    normal = net.Div(centred, net.Sqrt(net.Add(variance, 1e-5)))
+    net.Add(net.Mul(normal, net.weight(5)), net.weight(5))
+    net.save()
+    said = lint()
+    expect_accepted(said, "--loss", "mse")
+    expect_text(said, "labels Nx6x5\n")
+
+
 def test_a_loss_that_is_always_zero():
     net = Net(x=["N", 4])
     net.linear("x", 4, 1)

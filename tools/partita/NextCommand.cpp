@@ -101,6 +101,15 @@ std::string describeArrays(ModuleOp module) {
   return llvm::join(arrays, "; ");
 }
 
+/// True if the only prediction of a module with a step comes from a layer norm,
+/// as features do and logits do not.
+bool predictsFeatures(ModuleOp module) {
+  auto predict = module.lookupSymbol<func::FuncOp>("predict");
+  return predict && predict.getNumResults() == 1 &&
+         llvm::any_of(lastOperationsOf(nn::resultsOf(predict)[0]),
+                      llvm::IsaPred<nn::LayerNormOp>);
+}
+
 /// Compiles a command up to the phase `last`, and prints nothing.
 struct CommandTrial {
   CommandTrial(Words given, Phase last) : words(std::move(given)) {
@@ -128,11 +137,12 @@ struct CommandTrial {
     if (failed(runPhases(*model.module, Phase::train, line.options.pipeline)))
       return;
     arrays = describeArrays(*model.module);
+    isEncoder = predictsFeatures(*model.module);
     works = succeeded(runPhases(*model.module, last, line.options.pipeline));
   }
 
   Words words;
-  bool isImported = false, works = false;
+  bool isImported = false, works = false, isEncoder = false;
   nn::ImportReport report;
   std::vector<TrainableOutput> outputs;
   std::string loss, arrays;
@@ -181,7 +191,8 @@ std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
     return chosen.empty() || each.name == chosen;
   });
   if (output != trial.outputs.end() &&
-      ((output->isEvident && output->loss != "cross_entropy") || !trial.works))
+      ((output->isEvident && output->loss != "cross_entropy") ||
+       trial.isEncoder || !trial.works))
     losses.push_back({"--loss", output->loss});
   return losses;
 }
