@@ -173,10 +173,11 @@ std::unique_ptr<SampleSource> ArrayData::openCausalLabels(const Input &labels) {
     return nullptr;
   }
   auto source = sourceOf(labels, shards);
-  data.notes.push_back(describeShards(shards) +
-                       " holds the labels: each position predicts the next "
-                       "one's, unless that is " +
-                       std::to_string(labels.ignoreIndex.value_or(0)));
+  if (!isTokenized(request, shards[0].name))
+    data.notes.push_back(describeShards(shards) +
+                         " holds the labels: each position predicts the next "
+                         "one's, unless that is " +
+                         std::to_string(labels.ignoreIndex.value_or(0)));
   return source;
 }
 

@@ -7,6 +7,7 @@
 
 #include "data/ArrayFiles.h"
 
+#include "data/Description.h"
 #include "decode/NpzFile.h"
 #include "io/Safetensors.h"
 
@@ -286,7 +287,7 @@ ArrayShards ArrayFiles::openShards(Entries shards,
     notes.push_back("reading " + std::to_string(shards.size()) + " shards, '" +
                     shards[0]->location + "' to '" + shards.back()->location +
                     "'");
-  else if (!chosenSubset.empty())
+  else if (!chosenSubset.empty() && !isTokenized(request, shards[0]->location))
     notes.push_back("reading '" + shards[0]->location + "'");
   ArrayShards opened;
   std::int64_t unchecked = request.options.checkedBytes;

@@ -45,6 +45,11 @@ static bool readSmallJson(const std::string &path, Json &json) {
   return !parseJson(MappedFile(path).text(), json, limits);
 }
 
+bool partita::isTokenized(const DataRequest &request,
+                          const std::string &arrayFile) {
+  return !findBeside(request, arrayFile, "tokenized.json").empty();
+}
+
 void partita::checkTokenizer(const DataRequest &request,
                              const std::string &arrayFile) {
   std::string path = findBeside(request, arrayFile, "tokenized.json");

@@ -305,11 +305,12 @@ void partita::printClosing(const Metrics::Closing &figures, bool sharedMemory) {
               "%.1f %% on rank %d\n",
               100 * figures.utilisation, 100 * figures.lowestUtilisation,
               figures.lowestRank);
-  std::printf("network peak        %s measured, sent by one rank; %s by all "
-              "ranks in total%s\n",
-              bytesOf(figures.peakRate, "/s").c_str(),
-              bytesOf(figures.bytesSent, "").c_str(),
-              sharedMemory ? " (through shared memory)" : "");
+  if (figures.bytesSent > 0)
+    std::printf("network peak        %s measured, sent by one rank; %s by all "
+                "ranks in total%s\n",
+                bytesOf(figures.peakRate, "/s").c_str(),
+                bytesOf(figures.bytesSent, "").c_str(),
+                sharedMemory ? " (through shared memory)" : "");
   std::printf(
       "memory peak         %s in the arena of a rank measured, %s; %s "
       "resident on the host%s\n",

@@ -131,7 +131,8 @@ def test_chats_and_then_preferences(is_tiny):
     answers = follow(ASK)
     assert "\nafter: " in answers
     if is_tiny:
-        assert "Loading weights" not in said
+        before = said[: said.index("epoch 1/3")]
+        assert "Loading weights" not in before and "/inputs/" not in before
         return
     assert answers.count("In short") == 1
     assert "after:  In short: a halo is" in answers

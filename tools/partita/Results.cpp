@@ -22,6 +22,11 @@ void RunResults::say(llvm::StringRef verb, const std::string &text) const {
   output << llvm::formatv("{0,-9} {1}\n", verb, text).str();
 }
 
+std::vector<std::string> RunResults::exportCommand() const {
+  bool looksLikeFlag = llvm::StringRef(runDirectory).starts_with("-");
+  return {"partita", "export", (looksLikeFlag ? "./" : "") + runDirectory};
+}
+
 bool RunResults::write(mlir::MLIRContext &context,
                        const launch::SavedWeights &weights) const {
   auto tell = [&](const nn::ExportReport &report, const std::string &path) {
@@ -52,9 +57,9 @@ bool RunResults::write(mlir::MLIRContext &context,
     tell(merged, merged.written);
   } else if (!forHub.written.empty()) {
     callOld(targets.model);
-    say("merge", "with " + commandOf({"partita", "export", model, "--weights",
-                                      weights.path, "--format", "hf", "-o",
-                                      targets.model}));
+    std::vector<std::string> command = exportCommand();
+    command.insert(command.end(), {"--format", "hf", "-o", targets.model});
+    say("merge", "with " + commandOf(command));
   }
   if (isOnnxOptional && !forHub.written.empty() &&
       (!forHub.fitsOnnx || (isLarge && !exists(onnxFile)))) {
@@ -71,11 +76,7 @@ bool RunResults::write(mlir::MLIRContext &context,
 
 void RunResults::offer(const launch::SavedWeights &weights) const {
   say("result", (weights.step ? weights.describe() + ": " : "") +
-                    commandOf({"partita", "export",
-                               llvm::StringRef(runDirectory).starts_with("-")
-                                   ? "./" + runDirectory
-                                   : runDirectory}) +
-                    " writes it");
+                    commandOf(exportCommand()) + " writes it");
   for (const std::string &path :
        {pathOf(files::kAdapter), pathOf(files::kModel), onnxFile})
     if (std::optional<int64_t> step = launch::stepOfWeights(path);

@@ -34,6 +34,8 @@ private:
   std::string pathOf(const char *name) const {
     return runDirectory + "/" + name;
   }
+  /// Returns the words of `partita export` for this run.
+  std::vector<std::string> exportCommand() const;
   void say(llvm::StringRef verb, const std::string &text) const;
 };
 
