@@ -69,7 +69,7 @@ ClassNumbering::ClassNumbering(const DataRequest &request, const Input &labels,
                 "; --num-labels " + std::to_string(folders.size()) +
                 " gives it a new last layer");
   NameList known = namesInNote(request.options.trainedClasses);
-  bool isTrained = !known.empty();
+  isTrained = !known.empty();
   if (!isTrained)
     known = namesInNote(settingOf(program, kClassNamesSetting));
   // A list that lacks a class for the background would shift all others.
@@ -196,14 +196,15 @@ std::string ClassNumbering::describe() const {
 }
 
 void ClassNumbering::explain(DataSet &data) const {
-  data.notes.push_back(
-      describe() + (rule == Rule::names
-                        ? "; they are numbered as the model names them"
-                    : rule == Rule::numbers ? "; their names are their numbers"
-                                            : "; they are numbered from 0"));
+  const char *how = rule == Rule::order     ? "they are numbered from 0"
+                    : rule == Rule::numbers ? "their names are their numbers"
+                    : isTrained
+                        ? "they keep the numbers of the earlier training"
+                        : "they are numbered as the model names them";
+  data.notes.push_back(describe() + "; " + how);
   if (dependsOnMissingClasses())
-    data.notes.back() += ", and --num-labels " +
+    data.notes.back() += "; a new last layer by --num-labels " +
                          std::to_string(folders.size()) +
-                         " would leave out the rest";
+                         " usually learns new classes faster";
   data.warnings.insert(data.warnings.end(), warnings.begin(), warnings.end());
 }

@@ -50,6 +50,8 @@ private:
   /// "'photos' has 2 classes ('cat', 'dog')"
   const std::string found;
   Rule rule = Rule::order;
+  /// True if the names are those of an earlier training.
+  bool isTrained = false;
   NameList classes, warnings;
   std::multimap<std::string, std::int64_t> bySpelling;
 };

@@ -424,6 +424,13 @@ void printLayers(const Printer &out, const ChosenPlan &chosen) {
                 ? "; figures are sums over the repetitions"
                 : ""));
   printFitted(out, table, /*indent=*/0, {"split"});
+  const planner::Setup &setup = chosen.plan.setup;
+  if (setup.zero > 0 || !setup.microBatch.empty() || !setup.recompute.empty() ||
+      setup.pipeline.hasStages() || setup.offloads())
+    out.line("memory of layers is before micro-batches, recomputation, ZeRO, "
+             "stages and offloading");
+  if (setup.pipeline.hasStages())
+    out.line("a rank runs only the layers of its stages");
   printReasons(out, chosen, std::move(rows));
 }
 

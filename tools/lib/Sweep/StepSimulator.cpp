@@ -184,7 +184,7 @@ std::string describePlan(const planner::FoundPlan &found) {
   if (chosen.name == "data parallel")
     text += ", data parallel";
   else if (baseline && baseline->fits)
-    text += formatv(", {0:F2} times as fast as data parallel",
+    text += formatv(", by a plan that is {0:F2} times as fast as data parallel",
                     baseline->seconds() / chosen.seconds());
   if (chosen.setup.changesAlgorithm())
     text += "; " + chosen.name;

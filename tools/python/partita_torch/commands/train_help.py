@@ -26,7 +26,7 @@ PASSED_FLAGS = {
     "--restart": (None, "begin anew, where the run would resume"),
 }
 # The short help adds these flags of other sections.
-_BORROWED = {"sequence_length", "label_column", "validation_split"}
+_BORROWED = {"sequence_length", "num_labels", "label_column", "validation_split"}
 
 
 def add_flags(group: argparse._ActionsContainer) -> None:

@@ -257,6 +257,6 @@ def _find_header(
             if fitting_layouts(layouts, names):
                 return number, line, delimiter, names
     raise InputError(
-        f"{path}: no header names each column once, and the file starts with "
-        f"{first[:100]!r}; {expected_columns(layouts)}"
+        f"{path}: the file starts with {first[:100]!r}, and has no header in "
+        f"which known columns occur once each; {expected_columns(layouts)}"
     )
