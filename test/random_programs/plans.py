@@ -187,11 +187,12 @@ class Case:
         self.add(1, "--optimizer", dice.pick(*OPTIMIZERS))
         self.add(0.25, "--clip-norm", 0.2)
         self.add(0.2, "--ema", 0.6)
-        # By default, a scale of the raw input is taken for its normalisation.
+        # By default, a scale or shift of the raw input counts as its normalisation.
         self.options += [
             f"--role {name}=weight"
             for node in net.nodes
-            if node.proto.op_type == "Mul" and node.proto.input[0] in net.data
+            if node.proto.op_type in ("Add", "Mul")
+            and node.proto.input[0] in net.data
             for name in node.proto.input[1:]
             if name in net.parameters
         ]
