@@ -16,6 +16,7 @@
 #include "passes/Plan/Request/PlanWriter.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 
 using namespace mlir;
