@@ -340,10 +340,7 @@ private:
              "batch of "
           << *batch << " samples";
       if (feedsLoss(i))
-        warning.attachNote()
-            << "it is no plain sum or mean over samples, so --eval averages "
-               "the losses of whole batches and fills the last one with "
-               "samples from the beginning, unless an entry has its size";
+        warning.attachNote() << "it is " << kEvaluatedByBatches;
     }
     exit->eraseOperands(left);
     predict.eraseResults(left);

@@ -136,10 +136,7 @@ void LossSum::finishEval(func::FuncOp eval) const {
         batch);
     if (bySample.isOfBatch)
       emitWarning(eval.getLoc())
-          << "'" << term.name
-          << "' is no plain sum or mean over samples, so --eval averages the "
-             "losses of whole batches and fills the last one with samples from "
-             "the beginning, unless an entry has its size";
+          << "'" << term.name << "' is " << kEvaluatedByBatches;
     if (eval.getNumResults() == 0)
       addResult(eval, bySample.values, "losses");
     addMetric(eval, term.metric(), bySample);

@@ -84,7 +84,7 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) 
 // CHECK-NOT: ->
 // CHECK: return{{$}}
 // expected-warning @+2 {{output 'cost' with type 'tensor<3xf32>' is left out}}
-// expected-note @+1 {{--eval averages the losses of whole batches}}
+// expected-note @+1 {{If you evaluate, the losses of whole batches are averaged}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<3xf32> {nn.name = "cost"}) {
   %c = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4x3xf32>
   return %c : tensor<3xf32>
