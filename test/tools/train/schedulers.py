@@ -87,6 +87,8 @@ class Slurm(Pods):
     def release(self, job):
         """Lets a job that is being requeued begin again at once."""
         self.until(job, lambda: self.state(job) == "PENDING")
+        # A node refuses a job in the second in which it ended that job.
+        time.sleep(1)
         self.run(
             "scontrol", "update", f"job={job}", "StartTime=now", "TimeLimit=240"
         )
