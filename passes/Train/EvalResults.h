@@ -38,7 +38,7 @@ SampleTerms takeApartBySample(mlir::OpBuilder &builder, mlir::Location loc,
 /// Tells the user what follows for a loss that could not be taken apart.
 inline constexpr char kEvaluatedByBatches[] =
     "no plain sum or mean over samples. If you evaluate, the losses of whole "
-    "batches are averaged, and a last batch of N samples is filled up from the "
+    "batches are averaged, and a last batch of N samples is completed from the "
     "beginning unless the program has that size too, as by --entry batch=N";
 
 /// Also takes apart sums and differences of such numbers, as `1 - mean(x)`.
