@@ -18,7 +18,7 @@ from pathlib import Path
 import numpy as np
 import runs
 import yaml
-from copies import EXAMPLES, Pods, expect_unbroken, hosts_of_ranks
+from copies import EXAMPLES, Pods, hosts_of_ranks
 from huggingface_hub import constants, snapshot_download
 from runs import RUN, checkpoint
 from safetensors.numpy import load_file
@@ -124,7 +124,10 @@ def example_is_requeued():
             slurm.release(job)
         slurm.until(job, lambda: slurm.state(job) == "COMPLETED")
         assert hosts_of_ranks() == [*NODES]
-    expect_unbroken(checkpoint())
+    # Slurm's timer decides the number of steps, and another plan would drift.
+    same_plan = "--ranks", 2, "--search", "off"
+    runs.train(*same_plan, "--steps", checkpoint(), run="unbroken")
+    runs.expect_same_training(RUN, "unbroken")
 
 
 def first_job_is_requeued():
