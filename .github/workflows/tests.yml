@@ -26,7 +26,7 @@ jobs:
       # Without git, the checkout would have no history, which the linters read.
       - run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates git iproute2
+          apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
         with:
