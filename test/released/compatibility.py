@@ -307,6 +307,30 @@ def check_exported_step():
     expect_same_losses("steps", "step/metrics.jsonl")
 
 
+def check_several_shapes():
+    assert "proved" in run("partita", "check", "shapes-certificate.json")
+    flags = "--batch 3 --entry batch=2 --plan shapes-plan.json".split()
+    expect_resumption(compiled(*flags), "shapes-checkpoint", "shapes.jsonl", 2)
+
+
+def check_job_record():
+    """The released launcher was killed before it had fetched steps 3 and 4."""
+    for path in map(Path, ["net.run/config.yaml", "net.run/.partita/job.json"]):
+        path.write_text(path.read_text().replace("/project", os.getcwd()))
+    Path("login").write_text('#!/bin/sh\nshift\nexec sh -c "$*"\n')
+    os.chmod("login", 0o755)
+    [folder] = Path("host").iterdir()
+    # The released script of this name had the paths of its machine.
+    (folder / "run").write_text('exec "$@"\n')
+    released = shutil.copy(folder / "outputs/metrics/metrics.jsonl", "released")
+    assert "after step 4" in run("partita", "stop", "net.run")
+    assert Path("net.run/checkpoints/step-000000004/index.json").exists()
+    run(*"partita train --config net.run/config.yaml --steps 5".split())
+    losses = read_metrics("net.run/metrics.jsonl")[1]
+    assert losses[:-1] == read_metrics(released)[1]
+    assert not folder.exists()
+
+
 if __name__ == "__main__":
     shutil.rmtree(WORKDIR, ignore_errors=True)
     os.chdir(shutil.copytree(RELEASE, WORKDIR))
