@@ -69,7 +69,8 @@ void bindSearchOptions(CommandLine &line, PipelineOptions &options) {
                (given == "gossip" ? options.allowsGossip
                                   : options.allowsDiloco) = true;
              })
-      .repeatable();
+      .repeatable()
+      .identifiesRun(true);
   line.integer("--expected-steps", "N",
                "how long the run will be, which the default period of DiLoCo "
                "follows (default: --steps of partita train)",
@@ -84,7 +85,7 @@ void bindSearchOptions(CommandLine &line, PipelineOptions &options) {
 }
 
 void bindScheduleOptions(CommandLine &line, PipelineOptions &options) {
-  line.heading("Communication");
+  line.heading("Communication", {"communication", /*identifiesRun=*/false});
   line.option(
       "--bucket-size", "BYTES",
       "size of gradient buckets (default: an eighth of all gradients, from 64K "
@@ -127,7 +128,8 @@ void bindInspectionOptions(CommandLine &line, Inspection &inspection) {
                    "such as partita-propagate-splits";
     };
   };
-  line.heading("Inspecting the compiler (printed to stderr)");
+  line.heading("Inspecting the compiler (printed to stderr)",
+               {"inspecting the compiler", /*identifiesRun=*/false});
   line.toggle(
       "--mlir-print-ir-after-all",
       "print the IR after every pass, without the values of large tensors",

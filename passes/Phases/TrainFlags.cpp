@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "dialects/Partita/Losses.h"
 #include "passes/Phases/PhaseFlags.h"
 #include "passes/Plan/Request/OptionBinder.h"
@@ -174,7 +175,8 @@ static void bindOptimizer(CommandLine &line, PipelineOptions &options) {
     optimizers.push_back(optimizer.name.str());
   line.choice("--optimizer", optimizers, "default " + options.optimizer,
               options.optimizer)
-      .common("default " + options.optimizer);
+      .common("default " + options.optimizer)
+      .inGroup("optimizer");
   line.option("--lr", "X",
               "learning rate, which the program's own --lr overrides (default: "
               "that of a resumed checkpoint, else 0.01)",
@@ -186,7 +188,8 @@ static void bindOptimizer(CommandLine &line, PipelineOptions &options) {
                            : "a number not below 0";
               })
       .common("learning rate (default 0.01)")
-      .recorded(numberOf(options.lr));
+      .recorded(numberOf(options.lr))
+      .inGroup("optimizer");
   for (const nn::HyperparameterFlag &each : nn::hyperparameterFlags())
     line.option("--" + each.flag, each.isBoolean ? "" : "X", each.help,
                 [&](StringRef given) {
@@ -195,14 +198,17 @@ static void bindOptimizer(CommandLine &line, PipelineOptions &options) {
                              ? ""
                              : "a number";
                 })
-        .recorded([&] { return recordHyperparameter(options, each.name); });
+        .recorded([&] { return recordHyperparameter(options, each.name); })
+        // The moving average of the weights goes with any optimizer.
+        .inGroup(each.name == nn::kAverage ? "training" : "optimizer");
   bindStrings(
       line, "--group", "PATTERN:NAME=X,...",
       "optimizer, lr_scale, weight_decay or other hyperparameters of the "
       "parameters that match, for example '*norm*:weight_decay=0'; may "
       "be repeated, later ones win",
       options.groups)
-      .recorded(rulesOf(options.groups));
+      .recorded(rulesOf(options.groups))
+      .inGroup("optimizer");
   bindPositive(line, "--clip-norm",
                "scale the gradients down to a global norm of at most X, as "
                "clip_grad_norm_ does",
@@ -248,7 +254,8 @@ static void bindPrecision(CommandLine &line, PipelineOptions &options) {
   line.onOff("--fuse-layers",
              "compute attention, layer and group norms, rotary embeddings and "
              "recurrent layers with fused kernels (default on)",
-             options.fuseLayers);
+             options.fuseLayers)
+      .identifiesRun(false);
   line.number("--loss-scale", "X",
               "initial loss scale with --precision fp16; halved when gradients "
               "overflow, doubled after 2000 steps without (default 65536)",
@@ -257,7 +264,7 @@ static void bindPrecision(CommandLine &line, PipelineOptions &options) {
 }
 
 static void bindFineTuning(CommandLine &line, PipelineOptions &options) {
-  line.heading("Fine-tuning");
+  line.heading("Fine-tuning", {"fine-tuning", /*identifiesRun=*/true});
   bindStrings(line, "--freeze", "PATTERN",
               "do not train the parameters or modules that match (with * and "
               "?); may be repeated",
@@ -280,10 +287,11 @@ static void bindFineTuning(CommandLine &line, PipelineOptions &options) {
                "adapters are scaled by X / RANK (default 8)", options.loraAlpha)
       .recorded(numberOf(options.loraAlpha, 8));
   line.onOff(
-      "--fold-lora-scale",
-      "compile the adapters' scales into their matmuls; the program then "
-      "refuses an adapter with other scales (default off)",
-      options.foldsLoraScale);
+          "--fold-lora-scale",
+          "compile the adapters' scales into their matmuls; the program then "
+          "refuses an adapter with other scales (default off)",
+          options.foldsLoraScale)
+      .identifiesRun(false);
   line.option("--lora-dropout", "RATE",
               "drop the inputs of adapters at this rate (default 0)",
               [&](StringRef given) {
@@ -312,13 +320,13 @@ static void bindFineTuning(CommandLine &line, PipelineOptions &options) {
 }
 
 void bindTrainOptions(CommandLine &line, PipelineOptions &options) {
-  line.heading("Loss");
+  line.heading("Loss", {"training", /*identifiesRun=*/true});
   bindLoss(line, options);
-  line.heading("Optimizer");
+  line.heading("Optimizer", {"training", /*identifiesRun=*/true});
   bindOptimizer(line, options);
-  line.heading("Precision and kernels");
+  line.heading("Precision and kernels", {"training", /*identifiesRun=*/true});
   bindPrecision(line, options);
-  line.heading("Training");
+  line.heading("Training", {"training", /*identifiesRun=*/true});
   // The modes are the importer's, which records them as --dropout.
   line.option("--dropout", "file|training|off|RATE",
               "which Dropout nodes are active: file (as exported, default), "

@@ -111,6 +111,8 @@ std::string CommandLine::Option::apply(const std::string &given) const {
 }
 
 CommandLine::Option &CommandLine::custom(Option option) {
+  if (!option.group)
+    option.group = sectionGroup;
   return options.emplace_back(std::move(option));
 }
 
@@ -128,7 +130,8 @@ CommandLine::Option *CommandLine::find(const std::string &name) {
   return nullptr;
 }
 
-void CommandLine::heading(std::string text) {
+void CommandLine::heading(std::string text, Group group) {
+  sectionGroup = std::move(group);
   custom({"", "", std::move(text), nullptr});
 }
 

@@ -46,6 +46,16 @@ public:
     commaSeparated
   };
 
+  /// What programs that start `partita train` learn about an option. Unlike
+  /// the help, this is released data; see --print-options.
+  struct Group {
+    std::string name;
+    /// True if the option changes what a step computes, and not only where, how
+    /// fast or for how long, or what is written. The Python call resumes a run
+    /// only if all such options are equal.
+    bool identifiesRun = true;
+  };
+
   /// The one declaration of an option. Parsing, help, completion, config files,
   /// partita-opt's pipelines and the settings of checkpoints all read it.
   struct Option {
@@ -71,6 +81,8 @@ public:
     std::function<std::string()> record = nullptr;
     /// The name in checkpoints, if it is not `name`.
     std::string recordedName = {};
+    /// If this is unset, `custom` fills in the group of the present section.
+    std::optional<Group> group = std::nullopt;
 
     Option &naming(Path kind, bool (*except)(const std::string &) = nullptr) {
       path = kind;
@@ -92,6 +104,16 @@ public:
     Option &recorded(std::function<std::string()> get, std::string as = "") {
       record = std::move(get);
       recordedName = std::move(as);
+      return identifiesRun(true);
+    }
+    /// These two override the group of the section for an option that has been
+    /// added to it.
+    Option &inGroup(std::string groupName) {
+      group->name = std::move(groupName);
+      return *this;
+    }
+    Option &identifiesRun(bool does) {
+      group->identifiesRun = does;
       return *this;
     }
 
@@ -111,8 +133,10 @@ public:
   static bool isUrl(const std::string &path);
 
   /// Starts a section of the help, or continues the one with this heading. Its
-  /// first word is a topic for --help.
-  void heading(std::string text);
+  /// first word is a topic for --help. The options that follow are in `group`.
+  void heading(std::string text, Group group);
+  /// Starts a section whose options have no group, or bring their own.
+  void heading(std::string text) { heading(std::move(text), Group()); }
   /// Names the options of the command's usual job, which -h lists first.
   void leadWith(Words names) { leading = std::move(names); }
   /// These return the new option, which is valid until the next one is added.
@@ -212,6 +236,7 @@ private:
 
   std::string command, usage, summary, closing;
   std::vector<Option> options;
+  Group sectionGroup;
   std::vector<Subcommand> subcommands;
   Words leading;
   Words *operands = nullptr;

@@ -23,19 +23,21 @@ constexpr std::int64_t kLongestSide = 16384;
 
 /// An option whose words stand for values.
 template <typename T>
-void addChoice(CommandLine &line, const char *name, const char *help, T &target,
-               std::vector<std::pair<const char *, T>> choices) {
+CommandLine::Option &
+addChoice(CommandLine &line, const char *name, const char *help, T &target,
+          std::vector<std::pair<const char *, T>> choices) {
   std::string words;
   for (const auto &choice : choices)
     words += (words.empty() ? "" : "|") + std::string(choice.first);
-  line.custom({name, words, help, [=, &target](const std::string &given) {
-                 for (const auto &[word, value] : choices)
-                   if (given == word) {
-                     target = value;
-                     return std::string();
-                   }
-                 return words;
-               }});
+  return line.custom(
+      {name, words, help, [=, &target](const std::string &given) {
+         for (const auto &[word, value] : choices)
+           if (given == word) {
+             target = value;
+             return std::string();
+           }
+         return words;
+       }});
 }
 
 /// Empty if the text is not such a list.
@@ -118,7 +120,7 @@ NameList DataOptions::datasets() const {
 }
 
 void partita::addDataOptions(CommandLine &line, DataOptions &options) {
-  line.heading("Data");
+  line.heading("Data", {"data", /*identifiesRun=*/true});
   line.text("--data", "DIR",
             "directory of arrays or images, a .npz, .safetensors or token "
             "file, or FILE.py:NAME for a Dataset",
@@ -154,18 +156,22 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
       "how much to check before the first step (default quick: 64 MiB per "
       "input)",
       options.checkedBytes,
-      {{"quick", DataOptions::kQuickCheck}, {"all", INT64_MAX}, {"off", 0}});
+      {{"quick", DataOptions::kQuickCheck}, {"all", INT64_MAX}, {"off", 0}})
+      .identifiesRun(false);
   line.toggle("--allow-non-finite", "accept NaN and infinity in the data",
-              options.allowsNonFinite);
+              options.allowsNonFinite)
+      .identifiesRun(false);
   line.integer(
-      "--workers", "N",
-      "processes per host that make the samples of a Dataset (default: "
-      "cores / 4, on GPUs cores / 2, from 1 to 8)",
-      options.workers, 0, 256);
+          "--workers", "N",
+          "processes per host that make the samples of a Dataset (default: "
+          "cores / 4, on GPUs cores / 2, from 1 to 8)",
+          options.workers, 0, 256)
+      .identifiesRun(false);
 
   using Crop = ImageOptions::Crop;
   ImageOptions &images = options.images;
-  line.heading("Images and volumes");
+  line.heading("Images and volumes",
+               {"images and volumes", /*identifiesRun=*/true});
   addChoice(line, "--class-order",
             "how class directories are numbered: as the model names its "
             "classes or as the numbers they are, where that fits (default "
@@ -206,7 +212,8 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
                }});
   line.integer("--data-threads", "N",
                "decoding threads per rank (default: cores / 4, from 1 to 8)",
-               options.threads, 1, 256);
+               options.threads, 1, 256)
+      .identifiesRun(false);
 }
 
 ImageOptions partita::withModelDefaults(const Program &program,

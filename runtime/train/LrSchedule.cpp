@@ -38,27 +38,31 @@ void LrSchedule::addOptions(CommandLine &line) {
   line.choice("--lr-schedule",
               {"constant", "linear", "cosine", "polynomial", "step",
                "inverse-sqrt", "plateau"},
-              "how the learning rate decays (default constant)", kind);
-  line.option(
-      "--warmup", "N",
-      "raise the learning rate from 0 over N steps, or over a share of "
-      "the schedule such as 0.05 or 5%",
-      [this](const std::string &given) {
-        return setWarmup(given)
-                   ? ""
-                   : "a number of steps, or a share below 1 such as 0.05 or 5%";
-      });
+              "how the learning rate decays (default constant)", kind)
+      .inGroup("schedule");
+  line.option("--warmup", "N",
+              "raise the learning rate from 0 over N steps, or over a share of "
+              "the schedule such as 0.05 or 5%",
+              [this](const std::string &given) {
+                return setWarmup(given) ? ""
+                                        : "a number of steps, or a share below "
+                                          "1 such as 0.05 or 5%";
+              })
+      .inGroup("schedule");
   line.integer("--schedule-steps", "N",
                "end the decay after N steps (default: the length of the run)",
-               steps, 1);
-  line.number("--min-lr", "X", "decay to this rate (default 0)", minimum, 0);
+               steps, 1)
+      .inGroup("schedule");
+  line.number("--min-lr", "X", "decay to this rate (default 0)", minimum, 0)
+      .inGroup("schedule");
   line.integer(
       "--lr-step-size", "N",
       "schedule step: decay every N steps (default: a third of the run)",
       stepSize, 1);
   line.number("--lr-gamma", "X",
               "schedules step and plateau: decay by this factor (default 0.1)",
-              gamma, 0, 1);
+              gamma, 0, 1)
+      .inGroup("schedule");
   line.number("--lr-power", "X",
               "schedule polynomial: the exponent (default 0.9)", power, 0);
   metric.addOption(
@@ -81,7 +85,8 @@ void LrSchedule::addOptions(CommandLine &line) {
   line.text("--schedule-table", "FILE",
             "a CSV file with the rate by step, and the rate, momentum and "
             "decay of groups",
-            table, CommandLine::Path::input);
+            table, CommandLine::Path::input)
+      .inGroup("optimizer");
 }
 
 void LrSchedule::observe(double value, PlateauState &state) const {

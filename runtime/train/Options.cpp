@@ -110,15 +110,17 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
                                 const Program &program) {
   addDataOptions(line, o.data);
 
-  line.heading("Training");
+  line.heading("Training", {"training", /*identifiesRun=*/true});
   line.toggle("--own-data",
               "with --sync diloco or gossip: each site has its own samples "
               "under --data and --eval-data, and they stay there",
               o.ownData);
   line.integer("--epochs", "N", "passes over the data (default 1)", o.epochs, 0)
-      .common("passes over the data (default 1)");
+      .common("passes over the data (default 1)")
+      .identifiesRun(false);
   line.integer("--steps", "N", "stop after step N of the whole run", o.steps, 0)
-      .common("stop after step N of the whole run");
+      .common("stop after step N of the whole run")
+      .identifiesRun(false);
   line.integer("--seed", "N",
                "seed of sample order, dropout and synthetic data (default 0)",
                o.seed, 0);
@@ -129,15 +131,19 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.text("--optimizer-state", "FILE",
             "start from these moments (.safetensors), whose age "
             "--schedule-table gives",
-            o.optimizerState, Path::input);
+            o.optimizerState, Path::input)
+      .inGroup("optimizer");
 
-  line.heading("Learning rate and its schedule");
+  line.heading("Learning rate and its schedule",
+               {"training", /*identifiesRun=*/true});
   std::ostringstream rate;
   rate << "learning rate (default " << o.lr << ")";
-  line.number("--lr", "X", rate.str(), o.lr, 0).common(rate.str());
+  line.number("--lr", "X", rate.str(), o.lr, 0)
+      .common(rate.str())
+      .inGroup("optimizer");
   o.schedule.addOptions(line);
 
-  line.heading("Checkpoints");
+  line.heading("Checkpoints", {"checkpoints", /*identifiesRun=*/false});
   line.text(
           "--checkpoint", "DIR",
           "write checkpoints to DIR, also at the end and on errors and signals",
@@ -162,7 +168,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
             o.resume)
       .naming(Path::input,
               [](const std::string &given) { return given == "auto"; })
-      .common("continue from the newest checkpoint in DIR");
+      .common("continue from the newest checkpoint in DIR")
+      .identifiesRun(true);
   line.choice("--if-finished", {"note", "refuse"},
               "what to do if a resumed run has no step left, but other data or "
               "options of training (default note; for partita train, refuse)",
@@ -184,7 +191,7 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
             "checkpoints, on its own host (default: sites in --checkpoint)",
             o.siteFolder);
 
-  line.heading("Ranks");
+  line.heading("Ranks", {"ranks", /*identifiesRun=*/false});
   line.integer("--ranks", "N",
                "number of ranks; must be what the program was compiled for",
                o.ranks, 1, 1 << 20);
@@ -220,7 +227,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
         "(default on, unless all ranks are on this machine and fill its cores)",
         o.commThread);
 
-  line.heading("Evaluation and results");
+  line.heading("Evaluation and results",
+               {"evaluation and results", /*identifiesRun=*/false});
   line.toggle("--eval", "print loss and accuracy on --data", o.eval)
       .common("print loss and accuracy");
   line.option("--eval-every", "N|epoch",
@@ -275,7 +283,7 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       "on; for partita train, auto)",
       o.saveFrozen);
 
-  line.heading("Debugging");
+  line.heading("Debugging", {"debugging", /*identifiesRun=*/false});
   if (!program.target.empty())
     line.toggle(
         "--self-check",
@@ -312,7 +320,7 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
               "after training, check that replicated tensors are bitwise equal",
               o.checkReplicas);
 
-  line.heading("Reports");
+  line.heading("Reports", {"reports", /*identifiesRun=*/false});
   line.text("--metrics", "FILE", "write one JSON line per step", o.metrics,
             Path::outputFile);
   line.text("--tensorboard", "DIR", "write the metrics as TensorBoard events",

@@ -97,7 +97,7 @@ def test_groups_and_marks():
         "batch loss seed precision clip_norm freeze weights sync mix_every "
         "no_shuffle validation_split plateau_metric flip batch_norm ema".split()
     )
-    # There is one of each heading, so that renaming a heading shows here.
+    # There is one of each group whose options do not identify a run.
     others = set(
         "run_dir hosts config ranks zero micro_batch pipeline machine overlap "
         "mlir_timing target checkpoint_every threads eval_every watchdog quiet "

@@ -15,7 +15,7 @@
 namespace partita::driver {
 
 void Command::addConfigOption() {
-  heading("Config file");
+  heading("Config file", {"config file", /*identifiesRun=*/false});
   option("--config", "FILE",
          "read options from a YAML or JSON file. Its keys are their names "
          "without dashes, and model; paths are relative to the file. The "

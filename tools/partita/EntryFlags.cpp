@@ -52,7 +52,7 @@ void EntryFlags::bind(CommandLine &line) {
       return parseEntry(given, requests.back());
     };
   };
-  line.heading("Shapes");
+  line.heading("Shapes", {"shapes", /*identifiesRun=*/true});
   line.option("--entry", "NAME=N,...",
               "also train at these sizes of dynamic dimensions or of the "
               "batch, or as file=MODEL.onnx has them; may be repeated",

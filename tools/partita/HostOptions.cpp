@@ -11,7 +11,7 @@ namespace partita::driver {
 
 void addHostOptions(CommandLine &line, const std::string &help,
                     launch::HostList &hosts, launch::RemoteOptions &remote) {
-  line.heading("Hosts");
+  line.heading("Hosts", {"hosts", /*identifiesRun=*/false});
   line.option("--hosts", "HOST[:N],...", help,
               [&hosts](llvm::StringRef given) {
                 return launch::parseHosts(given, hosts);

@@ -118,7 +118,7 @@ void ModelCommand::addModelOptions() {
 }
 
 void ModelCommand::addTargetOptions() {
-  heading("Target");
+  heading("Target", {"target", /*identifiesRun=*/false});
   bindTargetOption(*this, options.pipeline);
   option("--arch", "LIST",
          "GPU architectures (default: those of --machine, else sm_80,sm_90)",

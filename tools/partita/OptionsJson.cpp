@@ -8,8 +8,6 @@
 #include "OptionsJson.h"
 #include "Config.h"
 #include "Join.h"
-#include "dialects/NN/Optimizers/Optimizer.h"
-#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
 #include "llvm/Support/Format.h"
@@ -23,48 +21,6 @@ namespace partita::driver {
 namespace {
 
 using Option = CommandLine::Option;
-
-bool isAmong(StringRef name, std::initializer_list<StringRef> names) {
-  return llvm::is_contained(names, name);
-}
-
-/// Returns "optimizer" or "schedule" for an option that says what an optimizer
-/// or a scheduler of PyTorch would, and for any other its heading in the help.
-std::string groupOfOption(const Option &option, StringRef heading) {
-  // The moving average of the weights goes with any optimizer.
-  auto isItsFlag = [&](const nn::HyperparameterFlag &each) {
-    return "--" + each.flag == option.name && each.name != nn::kAverage;
-  };
-  if (llvm::any_of(nn::hyperparameterFlags(), isItsFlag) ||
-      isAmong(option.name, {"--optimizer", "--lr", "--group",
-                            "--schedule-table", "--optimizer-state"}))
-    return "optimizer";
-  if (isAmong(option.name, {"--lr-schedule", "--warmup", "--min-lr",
-                            "--lr-gamma", "--schedule-steps"}))
-    return "schedule";
-  // Callers know these sections as one group.
-  if (isAmong(heading, {"Loss", "Optimizer", "Precision and kernels",
-                        "Learning rate and its schedule"}))
-    return "training";
-  return heading.split(" (").first.lower();
-}
-
-/// Whether an option changes what a step computes, and not only where, how
-/// fast or for how long, or what is written. One under a new heading does until
-/// this says otherwise, so that no run is mistaken for another.
-bool isMathematical(const Option &option, StringRef group) {
-  if (option.record || isAmong(option.name, {"--sync", "--allow", "--resume"}))
-    return true;
-  return !isAmong(option.name,
-                  {"--steps", "--epochs", "--strict", "--workers",
-                   "--data-threads", "--check-data", "--allow-non-finite",
-                   "--fuse-layers", "--fold-lora-scale"}) &&
-         !isAmong(group,
-                  {"run", "hosts", "config file", "parallel execution",
-                   "memory", "pipeline parallelism", "search", "communication",
-                   "inspecting the compiler", "target", "checkpoints", "ranks",
-                   "evaluation and results", "debugging", "reports"});
-}
 
 /// A path may have bytes that are not UTF-8. They become lone surrogates, as in
 /// Python's names of files.
@@ -102,12 +58,11 @@ void printGiven(llvm::json::OStream &json, const Option &option,
 }
 
 void printOption(llvm::json::OStream &json, const Command &line,
-                 const Option &option, StringRef heading) {
-  std::string group = groupOfOption(option, heading);
+                 const Option &option) {
   json.attribute("name", option.name);
   json.attribute("takes", option.value);
-  json.attribute("group", group);
-  json.attribute("mathematical", isMathematical(option, group));
+  json.attribute("group", option.group->name);
+  json.attribute("mathematical", option.group->identifiesRun);
   Words texts;
   for (const auto &[name, text] : line.givenOptions)
     if (name == option.name)
@@ -188,13 +143,9 @@ int printOptions(Command &line, const Words &words,
     if (first.starts_with("-") && !line.find(first.str()))
       json.attribute("meant", line.suggest(first.str()));
     json.attributeArray("options", [&] {
-      StringRef heading;
-      for (const Option &option : line.allOptions()) {
-        if (!option.set)
-          heading = option.help;
-        else if (!option.help.empty())
-          json.object([&] { printOption(json, line, option, heading); });
-      }
+      for (const Option &option : line.allOptions())
+        if (option.set && !option.help.empty())
+          json.object([&] { printOption(json, line, option); });
     });
     if (std::optional<Launch> launch = findCopies())
       json.attributeObject("copies", [&] {

@@ -118,7 +118,7 @@ private:
 
 void addRunOptions(Command &line, launch::Training &training) {
   using Path = CommandLine::Path;
-  line.heading("Run");
+  line.heading("Run", {"run", /*identifiesRun=*/false});
   line.text("--run-dir", "DIR",
             "where the outputs go by default (default: MODEL.run, in the "
             "working directory)",

@@ -15,16 +15,18 @@ using llvm::StringRef;
 namespace partita::plan {
 
 /// Binds a repeatable option whose parser reports faults in whole sentences.
-static void bindRules(CommandLine &line, const char *name, const char *value,
-                      std::string help,
-                      const std::function<llvm::Error(StringRef)> &add) {
+static CommandLine::Option &
+bindRules(CommandLine &line, const char *name, const char *value,
+          std::string help, const std::function<llvm::Error(StringRef)> &add) {
   auto set = [add](StringRef given) { return llvm::toString(add(given)); };
-  line.option(name, value, std::move(help), set).repeatable().hasOwnMessages =
-      true;
+  CommandLine::Option &option = line.option(name, value, std::move(help), set);
+  option.hasOwnMessages = true;
+  return option.repeatable();
 }
 
 static void bindSharding(CommandLine &line, PlanRequest &options) {
-  line.heading("Parallel execution");
+  line.heading("Parallel execution",
+               {"parallel execution", /*identifiesRun=*/false});
   line.integer("--ranks", "N",
                "world size (default: that of the grid or plan file, else the "
                "devices of --machine for a search, ZeRO, gossip or a pipeline, "
@@ -67,7 +69,8 @@ static void bindSharding(CommandLine &line, PlanRequest &options) {
             "how to reduce the gradients of parameters or ONNX nodes (with * "
             "and ?); may be repeated, later ones win. METHOD: " +
                 syncHelp(),
-            [&](StringRef given) { return options.addSync(given); });
+            [&](StringRef given) { return options.addSync(given); })
+      .identifiesRun(true);
   line.integer("--servers", "N",
                "dedicated parameter servers, in addition to the ranks that "
                "train (default: those own the parameters themselves)",
@@ -76,7 +79,8 @@ static void bindSharding(CommandLine &line, PlanRequest &options) {
 
 static void bindMixing(CommandLine &line, PlanRequest &options) {
   dist::OuterChoice &outer = options.outer;
-  line.heading("Gossip and DiLoCo");
+  line.heading("Gossip and DiLoCo",
+               {"gossip and diloco", /*identifiesRun=*/true});
   line.integer(
       "--mix-every", "N",
       "mix each parameter once in N steps, a fragment of the model at a "
@@ -110,7 +114,7 @@ static void bindMixing(CommandLine &line, PlanRequest &options) {
 }
 
 static void bindMemory(CommandLine &line, PlanRequest &options) {
-  line.heading("Memory");
+  line.heading("Memory", {"memory", /*identifiesRun=*/false});
   bindNumbers(
       line, "--micro-batch", "N[,N...]",
       "accumulate gradients over micro-batches of N samples per rank, to save "
@@ -169,7 +173,8 @@ static void bindMemory(CommandLine &line, PlanRequest &options) {
 }
 
 static void bindStages(CommandLine &line, dist::PipelineChoice &choice) {
-  line.heading("Pipeline parallelism");
+  line.heading("Pipeline parallelism",
+               {"pipeline parallelism", /*identifiesRun=*/false});
   line.option(
           "--pipeline", "N|auto|off",
           "divide the model into N stages of consecutive layers. --ranks is "

@@ -120,7 +120,7 @@ std::string setSpeeds(StringRef path, ModelOptions &options) {
 
 void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
                        DimLists &lists) {
-  line.heading("Model");
+  line.heading("Model", {"model", /*identifiesRun=*/true});
   line.integer("--batch", "N",
                "global batch size, summed over ranks (default: that of the "
                "file; required if it is dynamic)",
@@ -160,7 +160,8 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
   line.toggle("--strict",
               "refuse a model whose export removed something that training "
               "needs (default: warn)",
-              import.strict);
+              import.strict)
+      .identifiesRun(false);
   line.toggle("--train-constants",
               "train all floating-point Constant and ConstantOfShape nodes, "
               "and scalar initializers",
@@ -226,7 +227,7 @@ void bindModelOptions(CommandLine &line, ModelOptions &options,
   shareWithImporter(line, options);
   plan::bindPlanOptions(line, pipeline);
 
-  line.heading("Search");
+  line.heading("Search", {"search", /*identifiesRun=*/false});
   bindMachineOption(line, pipeline);
   // Commands need the machines before any pass runs, and some compare several.
   line.find("--machine")->repeatable().set = [&](StringRef given) {

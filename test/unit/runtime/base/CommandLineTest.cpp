@@ -51,6 +51,31 @@ TEST_F(CommandLineTest, ListsWhatIsNotHidden) {
             "-o\tX\n--split\tX\n--help\t\n");
 }
 
+TEST_F(CommandLineTest, GroupsDoNotDependOnHeadings) {
+  std::string text;
+  line.heading("Checkpoints", {"training", /*identifiesRun=*/true});
+  line.text("--seed", "X", "help", text);
+  line.text("--steps", "X", "help", text).identifiesRun(false);
+  line.text("--lr", "X", "help", text).inGroup("optimizer");
+  line.heading("Checkpoints", {"reports", /*identifiesRun=*/false});
+  line.text("--metrics", "X", "help", text);
+  line.text("--loss", "X", "help", text).recorded([] { return ""; });
+
+  // A command that borrows an option lists it under a heading of its own.
+  CommandLine borrower("", "", "");
+  borrower.heading("Loss", {"run", /*identifiesRun=*/false});
+  for (auto [name, group, identifies] :
+       {std::tuple("--seed", "training", true),
+        std::tuple("--steps", "training", false),
+        std::tuple("--lr", "optimizer", true),
+        std::tuple("--metrics", "reports", false),
+        std::tuple("--loss", "reports", true)}) {
+    const CommandLine::Option &option = borrower.custom(*line.find(name));
+    EXPECT_EQ(option.group->name, group) << name;
+    EXPECT_EQ(option.group->identifiesRun, identifies) << name;
+  }
+}
+
 TEST_F(CommandLineTest, PrintsTheSectionOfATopic) {
   std::string text;
   for (auto [heading, name] : {std::pair("Gossip and DiLoCo", "--mix-every"),
