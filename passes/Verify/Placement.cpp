@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Verify/Placement.h"
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/Dist/Interfaces/RowShards.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/Partita/Losses.h"
@@ -21,7 +22,7 @@ using namespace partita::dist;
 using namespace partita::verify;
 
 void PlacementCheck::refuse(Operation *op, const Twine &rule) {
-  op->emitError() << "contract of the partition phase: " << rule;
+  dist::emitContractError(op, "partition") << rule;
   failed = true;
 }
 

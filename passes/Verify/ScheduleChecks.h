@@ -8,6 +8,7 @@
 #ifndef PARTITA_PASSES_VERIFY_SCHEDULECHECKS_H
 #define PARTITA_PASSES_VERIFY_SCHEDULECHECKS_H
 
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 
 namespace partita {
@@ -17,7 +18,7 @@ namespace partita {
 constexpr int64_t kVerifiedTrips = 2;
 
 inline mlir::InFlightDiagnostic emitScheduleError(mlir::Operation *op) {
-  return op->emitError("contract of the schedule phase: ");
+  return dist::emitContractError(op, "schedule");
 }
 
 /// Checks that streams do not race, and that each buffer still holds what was

@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Verify/Passes.h"
@@ -36,8 +37,8 @@ struct VerifyImportPass : partita::impl::VerifyImportBase<VerifyImportPass> {
     ModuleOp module = getOperation();
     auto forward = module.lookupSymbol<func::FuncOp>("forward");
     if (!forward) {
-      module.emitError("contract of the import phase: there must be a "
-                       "function @forward");
+      dist::emitContractError(module, "import") << "there must be a "
+                                                   "function @forward";
       return signalPassFailure();
     }
     if (failed(nn::verifyFunctions(module)))
@@ -46,7 +47,7 @@ struct VerifyImportPass : partita::impl::VerifyImportBase<VerifyImportPass> {
     auto require = [&](bool holds, Operation *op, const Twine &rule) {
       if (holds)
         return;
-      op->emitError() << "contract of the import phase: " << rule;
+      dist::emitContractError(op, "import") << rule;
       failedAny = true;
     };
     for (unsigned i = 0; i < forward.getNumArguments(); ++i)

@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Verify/Passes.h"
@@ -36,8 +37,8 @@ struct VerifyPartitionPass
     module = getOperation();
     grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
     if (!grid) {
-      module.emitError(
-          "contract of the partition phase: there must be a dist.grid");
+      dist::emitContractError(module, "partition")
+          << "there must be a dist.grid";
       return signalPassFailure();
     }
     if (failed(nn::verifyFunctions(module)))
@@ -71,7 +72,7 @@ struct VerifyPartitionPass
 
 private:
   void refuse(Operation *op, const Twine &rule) {
-    op->emitError() << "contract of the partition phase: " << rule;
+    dist::emitContractError(op, "partition") << rule;
     failedAny = true;
   }
 

@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -29,7 +30,7 @@ struct VerifyPlanPass : partita::impl::VerifyPlanBase<VerifyPlanPass> {
     ModuleOp module = getOperation();
     grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
     if (!grid) {
-      module.emitError("contract of the plan phase: there must be a dist.grid");
+      dist::emitContractError(module, "plan") << "there must be a dist.grid";
       return signalPassFailure();
     }
     bool failedAny = false;
@@ -49,8 +50,8 @@ private:
     StringRef name = cast<StringAttr>(axis).getValue();
     if (grid.findAxis(name) >= 0)
       return success();
-    return op->emitError() << "contract of the plan phase: axis '" << name
-                           << "' is not one of the grid " << grid;
+    return dist::emitContractError(op, "plan")
+           << "axis '" << name << "' is not one of the grid " << grid;
   }
 
   /// Operations with coupled dimensions are replaced before such a split.
@@ -62,8 +63,8 @@ private:
   LogicalResult verifySplit(Operation *op, dist::SplitAttr split) {
     auto partitionable = dyn_cast<nn::PartitionableOp>(op);
     if (!partitionable)
-      return op->emitError() << "contract of the plan phase: '" << op->getName()
-                             << "' cannot be split but has " << split;
+      return dist::emitContractError(op, "plan")
+             << "'" << op->getName() << "' cannot be split but has " << split;
     nn::IterationSpace space = partitionable.getIterationSpace();
     for (auto [dim, axes] : llvm::zip(split.getDims(), split.getAxes())) {
       int found = space.find(dim.getValue());
@@ -72,9 +73,9 @@ private:
         for (auto [i, each] : llvm::enumerate(space.dims))
           if (canSplit(space, i))
             names += (names.empty() ? "" : ", ") + each.name;
-        return op->emitError()
-               << "contract of the plan phase: '" << op->getName()
-               << "' cannot be split along '" << dim.getValue()
+        return dist::emitContractError(op, "plan")
+               << "'" << op->getName() << "' cannot be split along '"
+               << dim.getValue()
                << "'; it can along: " << (names.empty() ? "nothing" : names);
       }
       for (Attribute axis : axes)
@@ -93,11 +94,11 @@ private:
     int64_t parts = grid.getSizeAlong(split.getAxesOf("ci"));
     if (parts == 1)
       return success();
-    return op->emitError() << "contract of the plan phase: '" << op->getName()
-                           << "' is split along 'ci' and would add its bias "
-                           << parts
-                           << " times; add it to the sum instead, as "
-                              "partita-propagate-splits does";
+    return dist::emitContractError(op, "plan")
+           << "'" << op->getName()
+           << "' is split along 'ci' and would add its bias " << parts
+           << " times; add it to the sum instead, as "
+              "partita-propagate-splits does";
   }
 
   LogicalResult verifySync(nn::VariableOp variable) {
@@ -105,9 +106,8 @@ private:
       return success();
     auto sync = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr);
     if (!sync)
-      return variable.emitError()
-             << "contract of the plan phase: parameter '"
-             << variable.getSymName() << "' has no dist.sync";
+      return dist::emitContractError(variable, "plan")
+             << "parameter '" << variable.getSymName() << "' has no dist.sync";
     const dist::SyncDefinition &method = dist::definitionOf(sync.getMethod());
     if (std::string why = method.whyIllegalIn(getOperation()); !why.empty())
       return variable.emitError()

@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -33,14 +34,14 @@ struct VerifyTrainPass : partita::impl::VerifyTrainBase<VerifyTrainPass> {
     for (StringRef name : {"step", "eval", "predict"})
       if (!(name == "eval" && mayLackEval) &&
           !module.lookupSymbol<func::FuncOp>(name)) {
-        module.emitError() << "contract of the train phase: there must be a "
-                              "function @"
-                           << name;
+        dist::emitContractError(module, "train") << "there must be a "
+                                                    "function @"
+                                                 << name;
         return signalPassFailure();
       }
     bool failedAny = false;
     auto refuse = [&](Operation *op, const Twine &rule) {
-      op->emitError() << "contract of the train phase: " << rule;
+      dist::emitContractError(op, "train") << rule;
       failedAny = true;
     };
     llvm::StringMap<Operation *> updateOf, stateOf;

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Trials.h"
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "mlir/IR/Threading.h"
@@ -341,7 +342,8 @@ void Trials::reportBug(const Candidate &candidate, const Lowered &lowered) {
   if (lowered.error.empty() || lowered.isRefused || isShortened ||
       std::exchange(hasBug, true))
     return;
-  InFlightDiagnostic error = emitErrorAt(lowered);
+  InFlightDiagnostic error = dist::emitCompilerBug(
+      lowered.location.value_or(UnknownLoc::get(context)));
   error << "compiler bug: the candidate '" << candidate.name << "' on "
         << candidate.gridText() << " cannot be compiled: " << lowered.error
         << "; please report it, and pass --search off or --grid meanwhile";

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Frontend/Diagnostics.h"
+#include "dialects/Dist/Interfaces/CompilerBug.h"
 #include "tools/lib/Frontend/Version.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -62,13 +63,6 @@ void print(llvm::raw_ostream &os, const Diagnostic &diagnostic) {
      << describe(diagnostic.getLocation()) << diagnostic << '\n';
 }
 
-/// Whether the compiler has caught a fault of its own, which users report.
-bool isCompilerBug(const Diagnostic &diagnostic) {
-  std::string text = diagnostic.str();
-  return StringRef(text).starts_with("compiler bug") ||
-         StringRef(text).starts_with("contract of the");
-}
-
 } // namespace
 
 DiagnosticPrinter::DiagnosticPrinter(MLIRContext *context, bool showRemarks,
@@ -85,7 +79,7 @@ DiagnosticPrinter::DiagnosticPrinter(MLIRContext *context, bool showRemarks,
         print(os, diagnostic);
         for (Diagnostic &note : diagnostic.getNotes())
           print(os, note);
-        if (isCompilerBug(diagnostic) && !std::exchange(hasBug, true))
+        if (dist::isCompilerBug(diagnostic) && !std::exchange(hasBug, true))
           os << "partita: note: this is " << describeVersion() << '\n';
         return success();
       });
