@@ -11,6 +11,8 @@
 
 #include "base/CommandLine.h"
 
+#include "base/ErrorReport.h"
+
 #include <CLI/App.hpp>
 #include <CLI/Config.hpp>
 #include <CLI/Formatter.hpp>
@@ -402,6 +404,7 @@ int CommandLine::usageError(const std::string &message) const {
   std::cerr << command.substr(0, command.find(' ')) << ": " << message
             << "\nusage: " << command << ' ' << usage << "\n(" << command
             << " --help explains every option)\n";
+  reportToCaller(message);
   return kUsage;
 }
 

@@ -8,6 +8,8 @@
 #ifndef PARTITA_RUNTIME_DATA_BATCHORDER_H
 #define PARTITA_RUNTIME_DATA_BATCHORDER_H
 
+#include "base/Cause.h"
+
 #include <cstdint>
 #include <string>
 
@@ -20,6 +22,7 @@ struct BatchShape {
   std::int64_t rows = 0;
   /// If this is set, the batch could not be made, and reading it fails so.
   std::string error = {};
+  Cause cause = Cause::other;
 };
 
 /// Forms the batches of data that several entries share. All ranks get the same

@@ -302,7 +302,7 @@ void Loader::orderAhead(std::int64_t least) {
 
 void Loader::awaitSamples(const Cursor &at) {
   if (!at.shape->error.empty())
-    throw Error(at.shape->error);
+    throw CausedError(at.shape->error, at.shape->cause);
   for (; queue && received <= at.count; ++received) {
     orderAhead(at.count + 1);
     queue->receive();

@@ -59,6 +59,8 @@ struct BatchGroup {
   std::string error = {};
   /// In an evaluation, the batches have so many samples together.
   std::int64_t rows = 0;
+  /// This is the cause of `error`.
+  Cause cause = Cause::other;
 };
 
 /// Says what a loader reads. Whoever reads calls its functions.

@@ -102,6 +102,7 @@ private:
       shape = {std::size_t(words[0]), words[1]};
     } catch (const Error &error) {
       shape.error = error.what();
+      shape.cause = causeOf(error);
     }
     queue->release();
     const std::lock_guard<std::mutex> lock(knownMutex);

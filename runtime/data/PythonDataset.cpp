@@ -323,10 +323,13 @@ void SampleQueue::receive() {
     throw Error("the Python process of " + dataset.name + " has died");
   if (answer.contains("error")) {
     const std::int64_t id = dataset.placeOf(answer["sample"]);
-    throw Error((dataset.batchRows > 0
-                     ? "batch " + std::to_string(id / dataset.batchRows)
-                     : "sample " + std::to_string(id)) +
-                " of " + dataset.name + " " + stringOrEmpty(answer["error"]));
+    throw CausedError(
+        (dataset.batchRows > 0
+             ? "batch " + std::to_string(id / dataset.batchRows)
+             : "sample " + std::to_string(id)) +
+            " of " + dataset.name + " " + stringOrEmpty(answer["error"]),
+        memberOf(answer, "is_unseen_shape") == true ? Cause::unseenShape
+                                                    : Cause::other);
   }
   received.back() = ids;
   const Json &slots = answer["slots"];

@@ -9,7 +9,6 @@
 
 #include "base/Averages.h"
 #include "io/Json.h"
-#include "train/Outputs.h"
 
 #include <nlohmann/json.hpp>
 
@@ -66,7 +65,7 @@ CallerMetrics partita::askCaller(RankContext &run, const char *event) {
     throw CallerError("the callback has failed: " +
                       stringOrEmpty(answer["error"]));
   if (memberOf(answer, "pause") == true)
-    throw CallerError(kPausedMessage);
+    throw CallerError("the callback has paused the run", Cause::pause);
   CallerMetrics metrics;
   for (const auto &[name, value] : memberOf(answer, "metrics").items())
     metrics.emplace_back(name, value.is_number() ? value.get<double>() : NAN);
@@ -74,6 +73,6 @@ CallerMetrics partita::askCaller(RankContext &run, const char *event) {
 }
 
 void partita::noteCallerError(RankContext &run, const CallerError &error) {
-  run.fault.note(run.state.step + 1, Fault::file, error.what());
+  run.fault.note(run.state.step + 1, error);
   run.hasCallerFailed = true;
 }

@@ -25,7 +25,9 @@ using CallerMetrics = std::vector<std::pair<std::string, double>>;
 /// this.
 class CallerError : public AgreedError {
 public:
-  using AgreedError::AgreedError;
+  explicit CallerError(const std::string &message,
+                       Cause cause = Cause::callback)
+      : AgreedError(message, cause) {}
 };
 
 /// Returns the metrics of the reply, and none after a signal. All ranks call

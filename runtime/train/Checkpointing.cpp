@@ -326,6 +326,8 @@ std::string Checkpointing::save() {
   }
   if (!folder.empty() && !(saver && saverWritesResult()))
     run.withModel([&] { run.saveParameters(folder); });
+  if (run.isFirst() && (!folder.empty() || run.job.checkpoints.store))
+    run.job.savedStep = state.step;
   if (run.isLoggingRank() && run.job.checkpoints.store)
     std::printf("checkpoint          written to '%s'\n",
                 run.job.checkpoints.store->pathOf(state.step).c_str());

@@ -55,7 +55,7 @@ static BatchSequence inOwnShapes(const Entries &entries, BatchOrder &order) {
     BatchShape shape = order.shapeAt(/*epoch=*/0, index * order.stride);
     const std::int64_t batch = entries[shape.entry].inputBatch();
     return BatchGroup{shape.entry, (shape.rows + batch - 1) / batch,
-                      std::move(shape.error), shape.rows};
+                      std::move(shape.error), shape.rows, shape.cause};
   };
   auto idOf = [&](std::int64_t index, const BatchGroup &group,
                   std::int64_t batch, std::int64_t place) {
@@ -124,7 +124,7 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
     BatchGroup group;
     run.waitFor(Activity::data, [&] { group = sequence.groupAt(index); });
     if (!group.error.empty())
-      throw Error(group.error);
+      throw CausedError(group.error, group.cause);
     run.steps->select(group.entry);
     for (std::int64_t piece = 0; piece < group.batches && !run.signal;
          ++piece) {

@@ -15,7 +15,8 @@ namespace partita {
 /// A sample of `forEachBatch` has broken an assumption of the model.
 class BrokenAssumption : public AgreedError {
 public:
-  using AgreedError::AgreedError;
+  explicit BrokenAssumption(const std::string &message)
+      : AgreedError(message, Cause::assumption) {}
 };
 
 /// Returns the most batches between two meetings of all ranks. The stages of a

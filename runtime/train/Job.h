@@ -95,6 +95,8 @@ public:
   bool hasStartWeights = true;
   /// Rank 0 adds keys to the file of --status here.
   std::map<std::string, std::string> findings;
+  /// Rank 0 sets this once the last checkpoint and --save are complete.
+  std::optional<std::int64_t> savedStep;
 
 private:
   /// Returns true if the run compares or saves the model's weights.

@@ -106,17 +106,20 @@ RunCheckpoints partita::openCheckpoints(const Options &options,
   return result;
 }
 
-void partita::writeStatus(const Options &options, int exitCode,
-                          std::int64_t step, const std::string &message,
-                          const std::map<std::string, std::string> &findings) {
+void partita::writeStatus(const Options &options, const RunStatus &ending) {
   if (options.status.empty())
     return;
-  const char *outcome = isPause(message) ? "paused"
-                        : exitCode == 0  ? "finished"
-                        : exitCode > 128 ? "stopped"
-                                         : "failed";
-  Json status = {{"outcome", outcome}, {"step", step}, {"message", message}};
-  for (const auto &[key, value] : findings)
+  const char *outcome = ending.cause == Cause::pause ? "paused"
+                        : ending.exitCode == 0       ? "finished"
+                        : ending.exitCode > 128      ? "stopped"
+                                                     : "failed";
+  Json status = {
+      {"outcome", outcome}, {"step", ending.step}, {"message", ending.message}};
+  if (ending.cause)
+    status["cause"] = spellingOf(*ending.cause);
+  if (ending.savedStep)
+    status["saved_step"] = *ending.savedStep;
+  for (const auto &[key, value] : ending.findings)
     status[key] = value;
   try {
     writeFile(options.status, dumpJson(status) + '\n');

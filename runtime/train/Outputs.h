@@ -13,17 +13,11 @@
 #ifndef PARTITA_RUNTIME_TRAIN_OUTPUTS_H
 #define PARTITA_RUNTIME_TRAIN_OUTPUTS_H
 
+#include "base/Cause.h"
 #include "checkpoint/TensorFiles.h"
 #include "train/Options.h"
 
 namespace partita {
-
-/// A run that its caller pauses saves and ends as after an error. The message
-/// of that error begins with this.
-inline constexpr char kPausedMessage[] = "the callback has paused the run";
-inline bool isPause(const std::string &message) {
-  return message.rfind(kPausedMessage, 0) == 0;
-}
 
 /// Creates the output directories and tries whether each output can be written.
 void checkOutputs(const Options &options, const Program &program);
@@ -44,10 +38,20 @@ struct RunCheckpoints {
 /// Warns of damaged checkpoints.
 RunCheckpoints openCheckpoints(const Options &options, const Program &program);
 
+/// This is how a run has ended; docs/internals/runs.md describes the file.
+struct RunStatus {
+  int exitCode = 0;
+  std::int64_t step = 0;
+  /// This is the last step that the process has written its outputs for.
+  std::optional<std::int64_t> savedStep;
+  /// A run that has finished or obeyed a signal has no cause and no message.
+  std::optional<Cause> cause;
+  std::string message;
+  std::map<std::string, std::string> findings;
+};
+
 /// Writes the file of --status, if any; does not throw.
-void writeStatus(const Options &options, int exitCode, std::int64_t step,
-                 const std::string &message,
-                 const std::map<std::string, std::string> &findings);
+void writeStatus(const Options &options, const RunStatus &ending);
 
 } // namespace partita
 

@@ -114,7 +114,7 @@ static void scanLabels(RankContext &run) {
        place += order.stride) {
     const BatchShape shape = order.shapeAt(/*epoch=*/0, place);
     if (!shape.error.empty())
-      throw Error(shape.error);
+      throw CausedError(shape.error, shape.cause);
     LabelCounts counts;
     scan(counts, *held.partFor(shape.entry), shape.rows, [&](std::int64_t row) {
       return order.sampleAt(/*epoch=*/0, place, row);

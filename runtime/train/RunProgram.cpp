@@ -12,6 +12,7 @@
 
 #include "train/RunProgram.h"
 
+#include "base/ErrorReport.h"
 #include "base/Replicas.h"
 #include "base/Signals.h"
 #include "train/RankRun.h"
@@ -91,7 +92,7 @@ static int runAsThreads(const std::string &executable, Job &job,
   supervisor.liftLimit();
   watchdog.reset();
   if (failure.raised()) {
-    supervisor.print(failure.rank(), failure.message());
+    supervisor.printFailure();
     if (failure.rank() >= 0 || supervisor.halted)
       supervisor.leaveCalls(logs);
   }
@@ -147,7 +148,7 @@ static int runAsProcess(const std::string &executable, Job &job,
     bool agreed = failure.rank() < 0 && world;
     // The launcher reports a lost site.
     if (!agreed || (world->rank == 0 && !supervisor.hasLostSites))
-      supervisor.print(failure.rank(), failure.message());
+      supervisor.printFailure();
     if (!agreed && log)
       supervisor.leaveCalls({log.get()});
     watchdog.reset();
@@ -251,10 +252,12 @@ int partita::runProgramOn(int argc, char **argv, const Entries &entries,
     if (speaks)
       std::fprintf(stderr, "%s: error: %s\ntry %s --help\n", executable.c_str(),
                    error.what(), executable.c_str());
+    reportToCaller(error.what());
     return 2;
   } catch (const std::exception &error) {
     if (speaks)
       std::fprintf(stderr, "%s: error: %s\n", executable.c_str(), error.what());
+    reportToCaller(error.what());
     return 1;
   }
   SignalThread signals;

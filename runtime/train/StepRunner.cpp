@@ -247,7 +247,7 @@ Loader *StepRunner::trainingLoader() {
   auto groupAt = [this, &plan, done](std::int64_t step) {
     BatchShape shape = plan.shapeAfter(done + step);
     return BatchGroup{shape.entry, runners[shape.entry].batches.count(),
-                      std::move(shape.error)};
+                      std::move(shape.error), /*rows=*/0, shape.cause};
   };
   auto idOf = [this, &plan, done](std::int64_t step, const BatchGroup &group,
                                   std::int64_t batch, std::int64_t place) {
@@ -291,7 +291,7 @@ void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
   } catch (const JobEnded &) {
     throw;
   } catch (const Error &error) {
-    readError = error.what();
+    readError.emplace(error.what(), causeOf(error));
     zeroInputs();
   }
 }
@@ -342,7 +342,7 @@ void StepRunner::loadWholeBatch(const Variable &variable) {
 // Work
 //===----------------------------------------------------------------------===//
 
-std::optional<std::string> StepRunner::issueStep() {
+std::optional<CausedError> StepRunner::issueStep() {
   bool hadFailed = readError.has_value();
   for (const Variable &variable : current->program.variables)
     if (!variable.batchOf.empty())

@@ -63,7 +63,7 @@ public:
   /// loader was dropped in between. Returns the error if its samples could not
   /// be read. The rank then takes part on zeros, because the others wait for
   /// it, and so it does in later steps until the loader is dropped.
-  std::optional<std::string> issueStep();
+  std::optional<CausedError> issueStep();
   /// Returns when the loss of the issued steps can be read.
   void awaitStep();
   /// Stops reading ahead. Evaluation needs this because it shares the loader's
@@ -143,7 +143,7 @@ private:
   std::int64_t firstLoadedStep = 0;
   std::unique_ptr<Loader> loader;
   /// Why the loader has failed, if it has.
-  std::optional<std::string> readError;
+  std::optional<CausedError> readError;
 };
 
 } // namespace partita

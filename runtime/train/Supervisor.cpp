@@ -7,6 +7,7 @@
 
 #include "train/Supervisor.h"
 
+#include "base/ErrorReport.h"
 #include "base/HostShare.h"
 #include "text/Quantity.h"
 
@@ -21,13 +22,17 @@ using namespace partita;
 
 void Supervisor::print(int rank, const std::string &message) const {
   std::fflush(stdout);
-  if (isPause(message))
-    return;
   std::string who = rank < 0 || job.program.ranks() == 1
                         ? ""
                         : job.program.nameOf(rank) + ": ";
   std::fprintf(stderr, "%s: error: %s%s\n", executable.c_str(), who.c_str(),
                message.c_str());
+  reportToCaller(who + message);
+}
+
+void Supervisor::printFailure() const {
+  if (cause != Cause::pause)
+    print(failure.rank(), failure.message());
 }
 
 void Supervisor::reportBusError() {
@@ -41,11 +46,21 @@ int Supervisor::conclude(bool isFirst) const {
   // mpirun would blame this site, and the launcher misses the status anyway.
   if (hasLostSites)
     return 0;
-  bool hasFailed = failure.raised() && !isPause(failure.message());
+  bool hasFailed = failure.raised() && cause != Cause::pause;
   int code = hasFailed ? 1 : signal ? 128 + signal : 0;
   if (isFirst && !halted)
-    writeStatus(job.options, code, stepsDone, failure.message(), job.findings);
+    writeStatus(job.options,
+                {code, stepsDone, job.savedStep,
+                 failure.raised() ? std::optional(cause.load()) : std::nullopt,
+                 failure.message(), job.findings});
   return code;
+}
+
+void Supervisor::raise(int rank, const std::exception &error) {
+  std::lock_guard<std::mutex> lock(mutex);
+  if (!failure.raised())
+    cause = causeOf(error);
+  failure.raise(rank, error.what());
 }
 
 void Supervisor::noteException(int rank) {
@@ -57,12 +72,12 @@ void Supervisor::noteException(int rank) {
     halted = hasLostSites = true;
     failure.raise(-1, error.what());
   } catch (const AgreedError &error) {
-    failure.raise(-1, error.what());
+    raise(-1, error);
   } catch (const std::bad_alloc &) {
     failure.raise(rank, "no memory left on the host; compile for more ranks or "
                         "for a smaller batch");
   } catch (const std::exception &error) {
-    failure.raise(rank, error.what());
+    raise(rank, error);
   }
 }
 

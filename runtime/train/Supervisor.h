@@ -47,6 +47,8 @@ public:
 
   /// Prints an error of a rank, or of the whole job for the rank -1.
   void print(int rank, const std::string &message) const;
+  /// Prints the job's failure, unless that is only a pause.
+  void printFailure() const;
   /// Writes the last collectives to files and says where they are.
   void leaveCalls(const std::vector<RankLog *> &logs) const;
   /// Returns the exit code of a job whose ranks have ended in good order. The
@@ -61,6 +63,8 @@ public:
   bool hasLostSites = false;
 
 private:
+  /// Makes an error the job's failure, unless the job has one.
+  void raise(int rank, const std::exception &error);
   /// Ends the job on all ranks. The watchdog's thread calls this.
   void endHalted(const std::string &why, const std::vector<RankLog *> &logs);
   [[noreturn]] void endProcess() const;
@@ -68,6 +72,8 @@ private:
   const std::string executable;
   Job &job;
   Failure &failure;
+  /// This is the cause of `failure`.
+  std::atomic<Cause> cause{Cause::other};
 
   std::mutex mutex;
   std::condition_variable allStopped;

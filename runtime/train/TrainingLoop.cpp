@@ -248,8 +248,8 @@ void TrainingLoop::issueStep() {
           : nullptr;
   ++openSteps;
   weighLabels();
-  if (std::optional<std::string> error = run.steps->issueStep())
-    run.fault.note(rank.stepIndex, Fault::file, *error);
+  if (std::optional<CausedError> error = run.steps->issueStep())
+    run.fault.note(rank.stepIndex, *error);
   if (readback())
     readback()->request(/*awaitsComm=*/!run.current().overlapsSteps);
 }
@@ -386,5 +386,5 @@ void TrainingLoop::settle() {
       fault, plan, options.schedule.table.empty() ? options.lr : rank.lr);
   for (const std::unique_ptr<Callback> &callback : callbacks)
     text += callback->onFault(fault, replay);
-  throw AgreedError(text);
+  throw AgreedError(text, fault.cause());
 }

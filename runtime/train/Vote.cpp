@@ -46,6 +46,19 @@ void Fault::note(std::int64_t at, Kind kind, const std::string &text) {
     texts[kind] = text;
 }
 
+void Fault::note(std::int64_t at, const CausedError &error) {
+  bool isFirst = at < step || (at == step && texts[file].empty());
+  note(at, file, error.what());
+  if (isFirst)
+    causeOfFile = error.cause;
+}
+
+Cause Fault::cause() const {
+  if (!texts[file].empty())
+    return causeOfFile;
+  return texts[assumption].empty() ? Cause::nonFinite : Cause::assumption;
+}
+
 static std::vector<int> ranksOf(const World &world) {
   std::vector<int> ranks(static_cast<std::size_t>(world.size));
   std::iota(ranks.begin(), ranks.end(), 0);
@@ -68,9 +81,15 @@ int Vote::agree(Fault &fault) {
   std::int64_t ballot[] = {SignalWatch::pending(), -fault.step};
   world.maximum(ballot, std::size(ballot));
   fault.note(-ballot[1], Fault::file, "");
-  if (fault)
+  if (fault) {
+    // The cause has to come from the same rank as the text that it belongs to.
+    std::string cause(!fault.texts[Fault::file].empty(),
+                      char(fault.causeOfFile));
+    cause = agreeOnText(world, cause);
+    fault.causeOfFile = cause.empty() ? Cause::other : Cause(cause.front());
     for (std::string &text : fault.texts)
       text = agreeOnText(world, text);
+  }
   return static_cast<int>(ballot[0]);
 }
 

@@ -14,6 +14,7 @@
 #ifndef PARTITA_RUNTIME_TRAIN_VOTE_H
 #define PARTITA_RUNTIME_TRAIN_VOTE_H
 
+#include "base/Cause.h"
 #include "partita/backend.h"
 
 #include <array>
@@ -23,9 +24,9 @@ namespace partita {
 
 /// An error that all ranks meet at the same point, so that none has to be
 /// ended by another and the message is needed once.
-class AgreedError : public Error {
+class AgreedError : public CausedError {
 public:
-  using Error::Error;
+  using CausedError::CausedError;
 };
 
 /// Returns the text of the lowest rank that has one, on all ranks.
@@ -42,6 +43,9 @@ struct Fault {
 
   /// Keeps what was noted first about the earliest step.
   void note(std::int64_t at, Kind kind, const std::string &text);
+  /// Does the same for an error of the kind `file`, and keeps its cause.
+  void note(std::int64_t at, const CausedError &error);
+  Cause cause() const;
 
   explicit operator bool() const { return step != INT64_MAX; }
 
@@ -49,6 +53,8 @@ struct Fault {
   /// Each Kind has a text: a whole message for a file or an assumption, the
   /// value of a loss in words, and the name of a gradient.
   std::array<std::string, 4> texts;
+  /// This belongs to the text of the kind `file`.
+  Cause causeOfFile = Cause::other;
 };
 
 /// Why a rank asks all ranks to stop between two steps. The last one wins.

@@ -7,6 +7,7 @@
 
 #include "Command.h"
 #include "Config.h"
+#include "runtime/base/ErrorReport.h"
 #include "tools/lib/Launch/Process.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
@@ -52,6 +53,7 @@ std::string commandOf(Words words) {
 int fail(const llvm::Twine &message) {
   // One write keeps the line whole among those of other processes.
   llvm::errs() << ("partita: error: " + message + "\n").str();
+  reportToCaller(message.str());
   return kFailure;
 }
 

@@ -11,6 +11,7 @@
 
 #include "tools/lib/Frontend/Diagnostics.h"
 #include "dialects/Dist/Interfaces/CompilerBug.h"
+#include "runtime/base/ErrorReport.h"
 #include "tools/lib/Frontend/Version.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -63,6 +64,13 @@ void print(llvm::raw_ostream &os, const Diagnostic &diagnostic) {
      << describe(diagnostic.getLocation()) << diagnostic << '\n';
 }
 
+void reportWithNotes(const Diagnostic &error) {
+  std::string text = describe(error.getLocation()) + error.str();
+  for (const Diagnostic &note : error.getNotes())
+    text += "\nnote: " + describe(note.getLocation()) + note.str();
+  reportToCaller(text);
+}
+
 } // namespace
 
 DiagnosticPrinter::DiagnosticPrinter(MLIRContext *context, bool showRemarks,
@@ -74,8 +82,12 @@ DiagnosticPrinter::DiagnosticPrinter(MLIRContext *context, bool showRemarks,
         if (diagnostic.getSeverity() == DiagnosticSeverity::Remark &&
             !showRemarks && diagnostic.getNotes().empty())
           return success();
-        if (diagnostic.getSeverity() == DiagnosticSeverity::Error)
+        if (diagnostic.getSeverity() == DiagnosticSeverity::Error) {
           ++errors;
+          // An error that is captured for a table ends no command.
+          if (&os == &llvm::errs())
+            reportWithNotes(diagnostic);
+        }
         print(os, diagnostic);
         for (Diagnostic &note : diagnostic.getNotes())
           print(os, note);

@@ -36,6 +36,24 @@ void recordResultPlaces(const RunDirectory &run, const Flags &flags) {
   writeFile(placesFileOf(run.path()), dumpJson(places) + '\n');
 }
 
+std::string inputsRecordOf(const RunDirectory &run) {
+  return fs::path(run.path()) / run_files::kPrivate / "inputs.json";
+}
+
+void recordInputs(const RunDirectory &run, const Flags &flags) {
+  Json inputs = Json::object();
+  for (const Flag &flag : flags) {
+    if (flag.name != "--data" && flag.name != "--eval-data")
+      continue;
+    // A relative path holds when the run directory is moved or copied.
+    fs::path path = absolutePath(flag.file());
+    inputs[flag.name] = run.contains(path)
+                            ? path.lexically_relative(run.path()).string()
+                            : path.string();
+  }
+  writeFile(inputsRecordOf(run), dumpJson(inputs) + '\n');
+}
+
 std::string SavedWeights::describe() const {
   if (!step)
     return "";

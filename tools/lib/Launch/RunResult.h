@@ -20,6 +20,13 @@ namespace partita::launch {
 /// Notes in the run directory where the run with these flags saves its weights.
 void recordResultPlaces(const RunDirectory &run, const Flags &flags);
 
+/// Returns the file in which `recordInputs` writes.
+std::string inputsRecordOf(const RunDirectory &run);
+
+/// Notes the data of the start that the run has accepted. The Python call finds
+/// its own notes beside them.
+void recordInputs(const RunDirectory &run, const Flags &flags);
+
 struct SavedWeights {
   /// A directory or a file that --weights takes.
   std::string path;

@@ -114,7 +114,8 @@ std::vector<fs::path> RunStart::listWork() const {
       work.push_back(directory / kParametersFile);
   llvm::append_values(
       work, run.pathOf(run_files::kStatus), run.pathOf(run_files::kReport),
-      run.pathOf(run_files::kOnnx), run.pathOf(run_files::kOnnx) + ".data");
+      run.pathOf(run_files::kOnnx), run.pathOf(run_files::kOnnx) + ".data",
+      inputsRecordOf(run));
   if (Path events = pathOf("--tensorboard"); isFolder(events))
     for (const auto &file : fs::directory_iterator(events))
       if (llvm::StringRef(file.path().filename().string())

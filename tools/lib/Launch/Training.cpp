@@ -8,6 +8,7 @@
 #include "tools/lib/Launch/Training.h"
 #include "dialects/Partita/PartitaDialect.h"
 #include "runtime/base/Clock.h"
+#include "runtime/base/ErrorReport.h"
 #include "runtime/base/Signals.h"
 #include "runtime/checkpoint/Amendment.h"
 #include "runtime/checkpoint/Rescue.h"
@@ -235,6 +236,7 @@ void Supervisor::acceptStart() {
   if (start.isAccepted())
     return;
   start.accept();
+  recordInputs(directory, flags);
   recordOptions();
   for (const std::string &note : startNotes)
     training.say("note", note);
@@ -389,8 +391,11 @@ int Supervisor::runWithRestarts() {
       // With no config to lose, even a launcher that is killed at once leaves
       // one.
       if (!fileExists(directory.pathOf(run_files::kConfig)) &&
-          startNotes.empty())
+          startNotes.empty()) {
+        if (!fileExists(inputsRecordOf(directory)))
+          recordInputs(directory, flags);
         recordOptions();
+      }
     }
     throwIfInterrupted();
     plan::Plan compiled = installedPlan();
@@ -425,8 +430,12 @@ int Supervisor::runWithRestarts() {
     }
     if (status.outcome == "failed" && !ending.shortages.empty())
       training.warn("the job has failed" + ending.shortages);
-    if (status.outcome == "failed")
+    if (status.outcome == "failed") {
+      // Ranks on other hosts cannot reach the caller's file.
+      if (!training.hosts.empty())
+        reportToCaller(status.message);
       return kFailure;
+    }
     // On a cluster, a signal to the ranks alone means that a host shuts down.
     bool hasHosts = !placement.hosts.empty();
     if (ending.exitCode == kUsage || (status.outcome == "stopped" && !hasHosts))
