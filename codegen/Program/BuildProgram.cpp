@@ -10,6 +10,7 @@
 #include "codegen/Program/LinkFile.h"
 #include "codegen/Program/NvccFailure.h"
 #include "codegen/Program/SourcePrinter.h"
+#include "runtime/io/OutputFile.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/ADT/SmallVectorExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -299,6 +300,19 @@ Expected<std::vector<std::string>> buildInputs(const BuildOptions &options) {
   return files;
 }
 
+static Error installExecutable(const std::string &linked,
+                               const std::string &path) {
+  OutputFile file;
+  std::error_code code =
+      file.open(path, FileKind::output, /*isExecutable=*/true);
+  if (!code)
+    code = file.append(linked);
+  if (!code)
+    code = file.commit(/*syncs=*/false);
+  return code ? fail("cannot write '" + path + "': " + code.message())
+              : Error::success();
+}
+
 Error buildProgram(StringRef folder, StringRef executable,
                    const BuildOptions &options) {
   bool isCuda = options.target == Target::cuda;
@@ -307,8 +321,8 @@ Error buildProgram(StringRef folder, StringRef executable,
     return tools.takeError();
 
   SmallString<128> partial;
-  fs::createUniquePath(executable + ".building-%%%%%%", partial,
-                       /*MakeAbsolute=*/false);
+  fs::createUniquePath("partita-building-%%%%%%%%", partial,
+                       /*MakeAbsolute=*/true);
   const std::string suffix = isCuda ? ".cu" : ".cpp";
   std::vector<std::string> stems = {options.program}, objects;
   while (options.program == stemOfEntry(0) &&
@@ -345,10 +359,8 @@ Error buildProgram(StringRef folder, StringRef executable,
   for (const std::string &object : objects)
     (void)fs::remove(object);
   if (!error)
-    if (std::error_code code = fs::rename(partial, executable))
-      error = fail("cannot write '" + executable + "': " + code.message());
-  if (error)
-    (void)fs::remove(partial);
+    error = installExecutable(partial.c_str(), executable.str());
+  (void)fs::remove(partial);
   return error;
 }
 

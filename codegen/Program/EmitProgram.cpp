@@ -16,10 +16,13 @@
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/StageTables.h"
 #include "dialects/SPMD/IR/Entries.h"
+#include "runtime/io/OutputFile.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
+#include "llvm/Support/Regex.h"
 #include "llvm/Support/raw_ostream.h"
+#include <filesystem>
 
 using namespace mlir;
 
@@ -41,11 +44,21 @@ std::string programName(ModuleOp module, const EmitOptions &options) {
   return "model";
 }
 
+/// Returns true for the name of a file that emitProgram may write.
+bool isEmitted(const std::string &name) {
+  static const llvm::Regex names(
+      "^((train|entry-[0-9]+)\\.(cpp|cu)|CMakeLists\\.txt|"
+      "(weights(-[0-9]+)?|entry-[0-9]+)\\.safetensors|"
+      "(entry-[0-9]+\\.)?certificate\\.json|(plan|links|readers)\\.json|"
+      "schedule\\.mlir|prediction\\.txt)$");
+  return names.match(name);
+}
+
 /// The folder while it is written; removed unless it is put in place.
 class NewFolder {
 public:
   NewFolder(ModuleOp module, StringRef folder)
-      : module(module), folder(folder) {}
+      : module(module), folder(followLinks(folder.str())) {}
   ~NewFolder() {
     if (!path.empty())
       (void)llvm::sys::fs::remove_directories(path);
@@ -94,7 +107,7 @@ public:
   LogicalResult putInPlace() {
     SmallString<128> old;
     if (llvm::sys::fs::exists(folder)) {
-      if (!holdsProgram())
+      if (!holdsEmittedProgram(folder))
         return module.emitError()
                << "'" << folder
                << "' exists and holds no emitted program; choose another "
@@ -110,9 +123,7 @@ public:
       return refuse(folder, error);
     }
     path.clear();
-    if (!old.empty())
-      (void)llvm::sys::fs::remove_directories(old);
-    return success();
+    return old.empty() ? success() : dissolve(old.c_str());
   }
 
 private:
@@ -121,18 +132,24 @@ private:
            << "cannot write '" << what << "': " << error.message();
   }
 
-  bool holdsProgram() const {
-    for (StringRef name : {"train.cpp", "train.cu"}) {
-      SmallString<128> file(folder);
-      llvm::sys::path::append(file, name);
-      if (llvm::sys::fs::exists(file))
-        return true;
+  /// Removes the emitted files of the former folder. What the user has put
+  /// there, such as a build directory, moves into the new one.
+  LogicalResult dissolve(const std::filesystem::path &old) {
+    namespace fs = std::filesystem;
+    std::error_code error;
+    for (const fs::path &file :
+         std::vector<fs::path>(fs::directory_iterator(old, error), {})) {
+      if (isEmitted(file.filename()))
+        fs::remove(file, error);
+      else
+        fs::rename(file, folder / file.filename(), error);
     }
-    return false;
+    fs::remove(old, error);
+    return error ? refuse(old.c_str(), error) : success();
   }
 
   ModuleOp module;
-  StringRef folder;
+  std::string folder;
   SmallString<128> path;
 };
 
@@ -170,6 +187,13 @@ LogicalResult writeFollower(ModuleOp module, EntryPlace place, StringRef name,
 }
 
 } // namespace
+
+bool holdsEmittedProgram(StringRef folder) {
+  auto has = [&](StringRef name) {
+    return llvm::sys::fs::exists(folder + "/" + name);
+  };
+  return (has("train.cpp") || has("train.cu")) && has("weights.safetensors");
+}
 
 LogicalResult printProgram(ModuleOp module, const EmitOptions &options,
                            raw_ostream &os) {

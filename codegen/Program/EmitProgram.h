@@ -64,6 +64,9 @@ mlir::LogicalResult emitProgram(mlir::ModuleOp module,
                                 const EmitOptions &options,
                                 llvm::StringRef folder);
 
+/// Returns true for a folder that emitProgram has written.
+bool holdsEmittedProgram(llvm::StringRef folder);
+
 } // namespace partita::codegen
 
 #endif // PARTITA_CODEGEN_PROGRAM_EMITPROGRAM_H

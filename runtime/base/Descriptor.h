@@ -29,6 +29,8 @@ public:
   }
 
   int get() const { return number; }
+  /// Leaves the closing to the caller.
+  int release() { return std::exchange(number, -1); }
 
 private:
   int number;

@@ -18,12 +18,8 @@
 
 using namespace partita;
 
-/// Those that are watched and come at any time, unlike SIGPIPE and SIGBUS.
-constexpr int kExternalSignals[] = {SIGINT,  SIGTERM, SIGHUP, SIGUSR1,
-                                    SIGUSR2, SIGXCPU, SIGCONT};
-
 /// Lock-free, and therefore safe in a handler.
-static std::atomic<int> noted{0}, continued{0};
+static std::atomic<int> noted{0}, continued{0}, interrupter{0};
 
 static std::function<void()> busErrorReport;
 
@@ -38,8 +34,9 @@ static void endOnBusError(int /*number*/) {
   _exit(1);
 }
 
-static void noteSignal(int number) {
-  if (number == SIGINT && noted == SIGINT)
+static void noteSignal(int number, siginfo_t *origin, void * /*context*/) {
+  if (number == SIGINT &&
+      interrupter.exchange(origin->si_pid) == origin->si_pid && noted == SIGINT)
     _exit(128 + number);
   if (number == SIGCONT)
     ++continued;
@@ -48,51 +45,68 @@ static void noteSignal(int number) {
 }
 }
 
+static struct sigaction actionOf(void (*handler)(int)) {
+  struct sigaction action = {};
+  action.sa_handler = handler;
+  action.sa_flags = SA_RESTART;
+  return action;
+}
+
+void SignalWatch::install(int number, const struct sigaction &action) {
+  struct sigaction former = {};
+  sigaction(number, &action, &former);
+  formerActions.emplace_back(number, former);
+  // As under nohup.
+  if (former.sa_handler == SIG_IGN && (number == SIGHUP || number == SIGPIPE))
+    sigaction(number, &former, nullptr);
+}
+
 SignalWatch::SignalWatch() {
   noted = 0;
-  auto watch = [this](int number) {
-    auto *former = std::signal(number, noteSignal);
-    formerHandlers.emplace_back(number, former);
-    // As under nohup.
-    if (former == SIG_IGN && (number == SIGHUP || number == SIGPIPE))
-      std::signal(number, SIG_IGN);
-  };
-  for (int number : kExternalSignals)
-    watch(number);
-  watch(SIGPIPE);
+  struct sigaction noting = {};
+  noting.sa_sigaction = noteSignal;
+  noting.sa_flags = SA_RESTART | SA_SIGINFO;
+  for (int number : kStopSignals)
+    install(number, noting);
+  for (int number : {SIGCONT, SIGPIPE})
+    install(number, noting);
   // A file past its size limit is then an error of the write.
-  formerHandlers.emplace_back(SIGXFSZ, std::signal(SIGXFSZ, SIG_IGN));
+  install(SIGXFSZ, actionOf(SIG_IGN));
 }
 
 SignalWatch::~SignalWatch() {
-  for (auto [number, handler] : formerHandlers)
-    std::signal(number, handler);
+  for (const auto &[number, action] : formerActions)
+    sigaction(number, &action, nullptr);
 }
 
 void SignalWatch::onBusError(std::function<void()> report) {
   busErrorReport = std::move(report);
-  formerHandlers.emplace_back(SIGBUS, std::signal(SIGBUS, endOnBusError));
+  install(SIGBUS, actionOf(endOnBusError));
 }
 
 int SignalWatch::continuations() { return continued; }
 
 int SignalWatch::pending() { return noted; }
 
-SignalThread::SignalThread()
-    : thread([ended = end.get_future()] { ended.wait(); }) {
+SignalBlock::SignalBlock() {
+  // Unlike SIGPIPE and SIGBUS, these come at any time.
   sigset_t signals;
   sigemptyset(&signals);
-  for (int number : kExternalSignals)
+  for (int number : kStopSignals)
     sigaddset(&signals, number);
+  sigaddset(&signals, SIGCONT);
   pthread_sigmask(SIG_BLOCK, &signals, &former);
 }
+
+void SignalBlock::unblock() const {
+  pthread_sigmask(SIG_SETMASK, &former, nullptr);
+}
+
+SignalThread::SignalThread()
+    : thread([ended = end.get_future()] { ended.wait(); }) {}
 
 SignalThread::~SignalThread() {
   unblock();
   end.set_value();
   thread.join();
-}
-
-void SignalThread::unblock() const {
-  pthread_sigmask(SIG_SETMASK, &former, nullptr);
 }

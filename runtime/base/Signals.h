@@ -23,8 +23,14 @@
 
 namespace partita {
 
+/// Each of these signals asks a run to save and end.
+constexpr int kStopSignals[] = {SIGINT,  SIGTERM, SIGHUP,
+                                SIGUSR1, SIGUSR2, SIGXCPU};
+
 /// Notes the signals that ask a process to end from now on, and restores the
-/// former behaviour at the end. The second SIGINT ends the process at once.
+/// former behaviour at the end. A second SIGINT from the same sender ends the
+/// process at once. One from another sender does not, since a scheduler may
+/// signal both this process and its parent, which passes the signal on.
 class SignalWatch {
 public:
   SignalWatch();
@@ -42,7 +48,25 @@ public:
   void onBusError(std::function<void()> report);
 
 private:
-  std::vector<std::pair<int, void (*)(int)>> formerHandlers;
+  void install(int number, const struct sigaction &action);
+
+  std::vector<std::pair<int, struct sigaction>> formerActions;
+};
+
+/// Blocks the signals from other processes in the calling thread while it
+/// lives. A thread that is started meanwhile blocks them for ever.
+class SignalBlock {
+public:
+  SignalBlock();
+  SignalBlock(const SignalBlock &) = delete;
+  SignalBlock &operator=(const SignalBlock &) = delete;
+  ~SignalBlock() { unblock(); }
+
+  /// Gives the calling thread the former mask; a child needs that before exec.
+  void unblock() const;
+
+private:
+  sigset_t former;
 };
 
 /// Runs the handlers of signals from other processes on an idle thread. The
@@ -58,13 +82,13 @@ public:
   SignalThread &operator=(const SignalThread &) = delete;
   ~SignalThread();
 
-  /// Gives the calling thread the former mask; a child needs that before exec.
-  void unblock() const;
+  void unblock() const { block.unblock(); }
 
 private:
-  sigset_t former;
   std::promise<void> end;
+  /// The thread starts before the block, and so takes the signals.
   std::thread thread;
+  SignalBlock block;
 };
 
 } // namespace partita

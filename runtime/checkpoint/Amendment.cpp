@@ -44,7 +44,7 @@ static void mergeFiles(const Safetensors &stored, const Safetensors &changes,
     writer.note(key, text);
   }
   writer.note(kAmendedNote, "true");
-  writer.begin(path, /*atOnce=*/true);
+  writer.begin(path, FileKind::unpublished);
   for (const auto &each : tensors)
     writer.append(each.second.data, each.second.bytes);
   writer.commit();

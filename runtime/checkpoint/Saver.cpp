@@ -230,7 +230,8 @@ FileChecksum Saver::writeFileOf(SafetensorsWriter writer,
     written->read(replica, tensor, chunk, out);
     advance();
   };
-  writer.begin(file.path, /*atOnce=*/file.isInDraft);
+  writer.begin(file.path,
+               file.isInDraft ? FileKind::unpublished : FileKind::own);
   std::vector<std::byte> buffer(kChunkBytes);
   for (auto [tensor, replica] : file.entries) {
     if (file.host.has(*tensor)) {
@@ -319,7 +320,7 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
                      Purpose::checkpoint, replicas);
     // There may be no time for the rest.
     if (isUrgent && !targets.folder.empty() && !hasAverages(program))
-      linkParameters(folder, targets.folder);
+      linkParameters(folder, resultFolder.get());
     const HostState nothing,
         &host = targets.withOptimizer ? *targets.withOptimizer : nothing;
     of.files[kOptimizerFile] =
@@ -352,8 +353,8 @@ std::string Saver::writeAll(bool isUrgent) {
   std::string faults = writeCheckpoint(isUrgent);
   try {
     if (!targets.folder.empty()) {
-      makeFolder(targets.folder);
-      std::string path = joinPath(targets.folder, kParametersFile);
+      makeFolder(resultFolder.get());
+      std::string path = joinPath(resultFolder.get(), kParametersFile);
       writeTensors(modelVariables(program, targets.host), targets.host, path,
                    isUrgent, Purpose::result);
       if (isUrgent)

@@ -110,6 +110,7 @@ private:
   SharedWriter shared;
   SnapshotLink link;
   const Targets targets;
+  const FollowedPath resultFolder{targets.folder};
   bool sharesFiles;
 
   /// Held by whoever uses the snapshot, the link or the files.

@@ -56,7 +56,9 @@ std::vector<std::string> partita::listCheckpoints(const std::string &folder) {
         namesStep(entry.path().filename(), step) && !isIncomplete(entry.path()))
       byStep[step] = entry.path().string();
   }
-  if (error)
+  // In a bucket, a folder without files need not exist.
+  if (error &&
+      !(error == std::errc::no_such_file_or_directory && isOnFuse(folder)))
     throw Error("cannot list the checkpoints in '" + folder +
                 "': " + error.message());
   std::vector<std::string> paths;
@@ -99,20 +101,12 @@ CheckpointSearch partita::findCheckpoint(const std::string &path) {
 }
 
 static void writeAtOnce(const std::string &path, std::string_view text) {
-  NewFile file(path, /*atOnce=*/true);
-  file.write(text.data(), text.size());
-  file.commit(/*syncs=*/false);
+  writeFile(path, text, /*syncs=*/false, FileKind::unpublished);
 }
 
 static std::vector<fs::path> entriesOf(const std::string &folder) {
   std::error_code ignored;
   return {fs::directory_iterator(folder, ignored), {}};
-}
-
-static void removePath(const fs::path &path) {
-  std::error_code error;
-  if (fs::remove_all(path, error); error)
-    throw Error("cannot remove '" + path.string() + "': " + error.message());
 }
 
 /// Removes a directory such that no rest of it is taken for a checkpoint.
@@ -128,12 +122,17 @@ static void dismantle(const std::string &folder) {
   removePath(folder);
 }
 
-CheckpointStore::CheckpointStore(std::string folder, std::int64_t keep)
-    : path(std::move(folder)), keep(keep) {
-  makeFolder(path);
-  lock.emplace(path, "another run writes checkpoints to '" + path +
-                         "'; stop it or choose another directory");
-  renames = !isBucketLike(path);
+std::unique_ptr<FolderLease>
+partita::leaseCheckpoints(const std::string &folder) {
+  return std::make_unique<FolderLease>(
+      folder,
+      "another run writes checkpoints to '" + folder +
+          "'; stop it or choose another directory",
+      FolderLease::Times());
+}
+
+CheckpointStore::CheckpointStore(const std::string &path, std::int64_t keep)
+    : lease(leaseCheckpoints(path)), keep(keep), renames(!isBucketLike(path)) {
   try {
     recover();
     std::string trial = joinPath(path, ".trial");
@@ -155,12 +154,12 @@ CheckpointStore::CheckpointStore(std::string folder, std::int64_t keep)
 void CheckpointStore::recover() const {
   removePath(scratch());
   std::int64_t step = 0;
-  for (const fs::path &each : entriesOf(path))
+  for (const fs::path &each : entriesOf(folder()))
     if (namesStep(each.stem(), step) &&
         (!each.has_extension() || each.extension() == kSuccessor) &&
         isIncomplete(each))
       dismantle(each);
-  for (const fs::path &each : entriesOf(path))
+  for (const fs::path &each : entriesOf(folder()))
     if (each.extension() == kSuccessor && namesStep(each.stem(), step)) {
       discard(pathOf(step));
       adopt(each, nameOfStep(step));
@@ -168,11 +167,11 @@ void CheckpointStore::recover() const {
 }
 
 std::string CheckpointStore::pathOf(std::int64_t step) const {
-  return joinPath(path, nameOfStep(step));
+  return joinPath(folder(), nameOfStep(step));
 }
 
 std::string CheckpointStore::scratch() const {
-  return joinPath(path, kIncompleteMark);
+  return joinPath(folder(), kIncompleteMark);
 }
 
 void CheckpointStore::create(
@@ -180,6 +179,7 @@ void CheckpointStore::create(
     const std::function<void(const std::string &)> &fill) const {
   std::string draft = renames ? scratch() : target,
               mark = joinPath(draft, kIncompleteMark);
+  lease->check();
   try {
     dismantle(draft);
     makeFolder(draft);
@@ -196,6 +196,7 @@ void CheckpointStore::create(
 }
 
 void CheckpointStore::discard(const std::string &checkpoint) const {
+  lease->check();
   if (!renames || !fileExists(checkpoint))
     return dismantle(checkpoint);
   movePath(checkpoint, scratch());
@@ -204,9 +205,11 @@ void CheckpointStore::discard(const std::string &checkpoint) const {
 
 void CheckpointStore::adopt(const std::string &checkpoint,
                             const std::string &name) const {
-  if (renames && rename(checkpoint.c_str(), joinPath(path, name).c_str()) == 0)
+  lease->check();
+  if (renames &&
+      rename(checkpoint.c_str(), joinPath(folder(), name).c_str()) == 0)
     return;
-  create(joinPath(path, name), [&](const std::string &draft) {
+  create(joinPath(folder(), name), [&](const std::string &draft) {
     for (const fs::path &file : entriesOf(checkpoint))
       if (file.filename() != kIndexFile && file.filename() != kIncompleteMark)
         copyFile(file, draft / file.filename());
@@ -216,7 +219,7 @@ void CheckpointStore::adopt(const std::string &checkpoint,
 }
 
 void CheckpointStore::continueFrom(const CheckpointSearch &search) {
-  for (const std::string &each : listCheckpoints(path)) {
+  for (const std::string &each : listCheckpoints(folder())) {
     std::error_code ignored;
     if (search.found && fs::equivalent(each, search.found->path, ignored))
       return;
@@ -241,9 +244,9 @@ static void syncTensors(const std::string &folder,
 void CheckpointStore::write(const std::string &target, CheckpointIndex &index,
                             bool isUrgent,
                             const TensorWriter &writeTensors) const {
-  auto syncIndex = [](const std::string &folder) {
-    syncFile(joinPath(folder, kIndexFile));
-    syncFolder(folder);
+  auto syncIndex = [](const std::string &checkpoint) {
+    syncFile(joinPath(checkpoint, kIndexFile));
+    syncFolder(checkpoint);
   };
   create(target, [&](const std::string &draft) {
     writeTensors(draft, index);
@@ -260,7 +263,7 @@ void CheckpointStore::write(const std::string &target, CheckpointIndex &index,
     syncTensors(target, index);
     syncIndex(target);
   }
-  syncFolder(path);
+  syncFolder(folder());
 }
 
 void CheckpointStore::replace(CheckpointIndex index,
@@ -273,7 +276,7 @@ void CheckpointStore::replace(CheckpointIndex index,
     discard(next);
   else
     recover();
-  syncFolder(path);
+  syncFolder(folder());
 }
 
 void CheckpointStore::add(CheckpointIndex index, bool isUrgent,
@@ -284,9 +287,11 @@ void CheckpointStore::add(CheckpointIndex index, bool isUrgent,
   write(target, index, isUrgent, writeTensors);
   try {
     recover();
-    std::vector<std::string> all = listCheckpoints(path);
+    std::vector<std::string> all = listCheckpoints(folder());
+    // A folder without an index only has the name of a checkpoint.
     for (; keep > 0 && std::int64_t(all.size()) > keep; all.pop_back())
-      discard(all.back());
+      if (fileExists(joinPath(all.back(), kIndexFile)))
+        discard(all.back());
   } catch (const Error &error) {
     // Some mounts remove no file that another program has open.
     std::fprintf(stderr, "warning: %s; the next checkpoint tries again\n",

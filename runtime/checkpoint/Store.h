@@ -16,9 +16,10 @@
 #define PARTITA_RUNTIME_CHECKPOINT_STORE_H
 
 #include "checkpoint/Index.h"
-#include "io/FileLock.h"
+#include "io/FolderLease.h"
 
 #include <functional>
+#include <memory>
 
 namespace partita {
 
@@ -46,12 +47,15 @@ std::vector<std::string> listCheckpoints(const std::string &folder);
 /// `path` is a checkpoint or a directory of them.
 CheckpointSearch findCheckpoint(const std::string &path);
 
-/// The directory that a run writes to.
+/// Makes this process the only writer of a directory of checkpoints.
+std::unique_ptr<FolderLease> leaseCheckpoints(const std::string &folder);
+
+/// The directory that a run writes to. The store follows it if it is renamed.
 class CheckpointStore {
 public:
-  /// Creates and locks it, removes what a killed writer left, and tries to add
+  /// Creates and leases it, removes what a killed writer left, and tries to add
   /// and remove a checkpoint. `keep` is 0 for all.
-  CheckpointStore(std::string path, std::int64_t keep);
+  CheckpointStore(const std::string &path, std::int64_t keep);
 
   /// Sets damaged checkpoints aside. Throws `Error` if the run would overwrite
   /// or rotate away any that it does not descend from.
@@ -84,12 +88,12 @@ private:
   void write(const std::string &target, CheckpointIndex &index, bool isUrgent,
              const TensorWriter &writeTensors) const;
   void recover() const;
+  std::string folder() const { return lease->folder(); }
   std::string scratch() const;
 
-  std::string path;
+  std::unique_ptr<FolderLease> lease;
   std::int64_t keep;
-  std::optional<FileLock> lock;
-  bool renames = true;
+  const bool renames;
 };
 
 } // namespace partita

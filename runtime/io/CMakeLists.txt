@@ -13,10 +13,13 @@ partita_add_runtime_library(PartitaRuntimeIO
   Encoding.cpp
   File.cpp
   FileLock.cpp
+  FolderLease.cpp
+  FollowedPath.cpp
   FourBitWeight.cpp
   Json.cpp
   NpyFile.cpp
   NumberList.cpp
+  OutputFile.cpp
   PeftReader.cpp
   RangeFile.cpp
   Safetensors.cpp

@@ -19,9 +19,9 @@
 #include <filesystem>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
 #include <unistd.h>
 #include <utility>
+#include <vector>
 
 using namespace partita;
 
@@ -60,75 +60,54 @@ void MappedFile::evict() const {
     madvise(const_cast<std::byte *>(start), length, MADV_DONTNEED);
 }
 
-NewFile::NewFile(std::string path, bool atOnce)
-    : path(std::move(path)),
-      beside(this->path + (atOnce ? "" : ".new-" + std::to_string(getpid()))) {
-  descriptor =
-      open(beside.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
-  if (descriptor < 0)
-    failed("create");
+NewFile::NewFile(std::string path, FileKind kind) : path(std::move(path)) {
+  check("create", file.open(this->path, kind));
 }
 
-NewFile::~NewFile() {
-  if (descriptor < 0)
-    return;
-  close(descriptor);
-  unlink(beside.c_str());
-}
-
-void NewFile::failed(const char *what) const {
-  throw Error(std::string("cannot ") + what + " '" + path + "': " + reason());
+void NewFile::check(const char *what, std::error_code error) const {
+  if (error)
+    throw Error(std::string("cannot ") + what + " '" + path +
+                "': " + error.message());
 }
 
 void NewFile::write(const void *data, std::size_t bytes) {
-  const char *next = static_cast<const char *>(data);
-  while (bytes > 0) {
-    ssize_t written = ::write(descriptor, next, bytes);
-    if (written < 0 && errno == EINTR)
-      continue;
-    if (written < 0)
-      failed("write");
-    next += written;
-    bytes -= static_cast<std::size_t>(written);
-  }
+  check("write", file.write(data, bytes));
 }
 
-void NewFile::commit(bool syncs) {
-  if (syncs && fsync(descriptor) != 0)
-    failed("write");
-  try {
-    if (close(std::exchange(descriptor, -1)) != 0)
-      failed("write");
-    if (beside != path)
-      movePath(beside, path);
-  } catch (const Error &) {
-    unlink(beside.c_str());
-    throw;
-  }
-  if (syncs)
-    syncFolder(std::filesystem::path(path).parent_path().string());
-}
+void NewFile::commit(bool syncs) { check("write", file.commit(syncs)); }
 
 void partita::writeFile(const std::string &path, std::string_view text,
-                        bool syncs) {
-  NewFile file(path);
+                        bool syncs, FileKind kind) {
+  NewFile file(path, kind);
   file.write(text.data(), text.size());
   file.commit(syncs);
+}
+
+void partita::removePath(const std::string &path) {
+  namespace fs = std::filesystem;
+  std::error_code error;
+  bool isTree = fs::is_directory(fs::symlink_status(path, error));
+  if (isTree)
+    for (const fs::path &each :
+         std::vector<fs::path>(fs::directory_iterator(path, error), {}))
+      removePath(each);
+  fs::remove(path, error);
+  // Mountpoint for S3 removes no folder, but forgets one that is empty.
+  if (error && !(isTree && isOnFuse(path)))
+    throw Error("cannot remove '" + path + "': " + error.message());
 }
 
 void partita::copyFile(const std::string &from, const std::string &to) {
   MappedFile original(from);
   // Some buckets refuse to overwrite an object, but not to replace it.
   unlink(to.c_str());
-  NewFile copy(to, /*atOnce=*/true);
+  NewFile copy(to, FileKind::unpublished);
   copy.write(original.data(), original.size());
   copy.commit();
 }
 
 bool partita::isBucketLike(const std::string &folder) {
-  constexpr int kFuse = 0x65735546;
-  struct statfs system;
-  if (statfs(folder.c_str(), &system) == 0 && system.f_type == kFuse)
+  if (isOnFuse(folder))
     return true;
   std::string from = joinPath(folder, ".trial-" + std::to_string(getpid())),
               to = from + "-renamed";
@@ -164,7 +143,7 @@ void partita::movePath(const std::string &from, const std::string &to) {
     throw Error("cannot write '" + to + "': " + reason());
   try {
     copyTree(from, to);
-    std::filesystem::remove_all(from);
+    removePath(from);
   } catch (const std::filesystem::filesystem_error &error) {
     throw Error("cannot move '" + from + "' to '" + to +
                 "': " + error.code().message());

@@ -7,14 +7,14 @@
 //===----------------------------------------------------------------------===//
 //
 // Files are read through a mapping, so that only the bytes in use take
-// memory, and written beside their final place and renamed, so that a reader
-// never sees half a file. On a mounted bucket, a copy stands in for the rename.
+// memory. OutputFile.h says how they are written.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_IO_FILE_H
 #define PARTITA_IO_FILE_H
 
+#include "OutputFile.h"
 #include "partita/types.h"
 
 namespace partita {
@@ -44,33 +44,29 @@ private:
   std::size_t length = 0;
 };
 
-/// A file that takes its name when it is complete. Until `commit` it lies
-/// beside its place under a name of its own; without `commit` it is removed.
-/// All functions throw `Error` naming the file and the system's reason.
+/// An OutputFile whose functions throw an `Error` that names the file and the
+/// system's reason. Without `commit`, the file is removed.
 class NewFile {
 public:
-  /// In a folder that nobody reads yet, the file may have its name `atOnce`.
-  explicit NewFile(std::string path, bool atOnce = false);
-  NewFile(const NewFile &) = delete;
-  NewFile &operator=(const NewFile &) = delete;
-  ~NewFile();
+  explicit NewFile(std::string path, FileKind kind = FileKind::own);
 
   void write(const void *data, std::size_t bytes);
-  /// Gives the file its name. Unless `syncs`, its bytes outlast the process but
-  /// not yet a power failure.
+  /// See OutputFile::commit.
   void commit(bool syncs = true);
 
 private:
-  [[noreturn]] void failed(const char *what) const;
+  void check(const char *what, std::error_code error) const;
 
   std::string path;
-  std::string beside;
-  int descriptor = -1;
+  OutputFile file;
 };
 
 /// Writes a NewFile at once.
 void writeFile(const std::string &path, std::string_view text,
-               bool syncs = true);
+               bool syncs = true, FileKind kind = FileKind::own);
+
+/// Removes a file, or a folder with all that is in it, if it exists.
+void removePath(const std::string &path);
 
 /// Renames a file or a folder. Where the file system cannot, this copies it and
 /// removes the original, so that a kill may leave the copy incomplete.

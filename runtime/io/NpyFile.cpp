@@ -260,7 +260,7 @@ static std::string headerOf(DType type, const Dims &dims) {
 }
 
 NpyWriter::NpyWriter(const std::string &path, DType type, const Dims &dims)
-    : file(path) {
+    : file(path, FileKind::output) {
   std::string header = headerOf(type, dims);
   file.write(header.data(), header.size());
 }

@@ -63,10 +63,10 @@ void SafetensorsWriter::announce(const std::string &name, DType type,
   announced += elementsOf(dims) * sizeOf(type);
 }
 
-void SafetensorsWriter::begin(const std::string &target, bool atOnce) {
+void SafetensorsWriter::begin(const std::string &target, FileKind kind) {
   path = target;
   std::string text = header();
-  file = std::make_unique<NewFile>(path, atOnce);
+  file = std::make_unique<NewFile>(path, kind);
   file->write(text.data(), text.size());
 }
 

@@ -59,7 +59,7 @@ public:
   /// Returns what precedes the bytes of the tensors.
   std::string header() const { return safetensors::header(tensors, notes); }
   /// Creates a NewFile and writes the header.
-  void begin(const std::string &path, bool atOnce = false);
+  void begin(const std::string &path, FileKind kind = FileKind::own);
   void append(const void *data, std::size_t bytes);
   /// Throws `Error` when less was written than announced.
   void commit(bool syncs = true);

@@ -255,10 +255,7 @@ void CalibrationFile::save() {
     point.update(objectOf(calls[key].time));
     point["cpu_seconds"] = roundedJson(calls[key].cpuSeconds, kDigits);
   }
-  std::string text = dumpJson(root, 1) + '\n';
-  NewFile file(name);
-  file.write(text.data(), text.size());
-  file.commit();
+  writeFile(name, dumpJson(root, 1) + '\n', /*syncs=*/true, FileKind::output);
   isChanged = false;
   saved = std::chrono::steady_clock::now();
 }

@@ -289,7 +289,8 @@ void Profiler::run() {
     all["ranks"].push_back(Json::parse(text, text + bytes.size()));
   }
   if (world.rank == 0)
-    writeFile(request.output, dumpJson(all, /*indent=*/1), /*syncs=*/false);
+    writeFile(request.output, dumpJson(all, /*indent=*/1), /*syncs=*/false,
+              FileKind::output);
 }
 
 } // namespace

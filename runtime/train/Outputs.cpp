@@ -14,6 +14,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include <cstring>
 #include <filesystem>
 #include <random>
 
@@ -25,15 +26,22 @@ void partita::checkOutput(const char *option, const std::string &path,
   if (path.empty())
     return;
   try {
+    // To open a pipe would end the input of its reader.
+    if (!isDirectory && isDevice(path)) {
+      if (access(path.c_str(), W_OK) != 0)
+        throw Error("cannot write '" + path + "': " + std::strerror(errno));
+      return;
+    }
     if (isDirectory)
       makeFolder(path);
     else if (isFolder(path))
       throw Error("'" + path + "' is a directory, expected a file");
-    NewFile(isDirectory ? joinPath(path, kParametersFile) : path).write("", 1);
+    fs::path file =
+        isDirectory ? joinPath(path, kParametersFile) : followLinks(path);
+    NewFile(file, isDirectory ? FileKind::own : FileKind::output).write("", 1);
     // This takes all steps of a real write, under a name that replaces nothing.
-    std::string trial =
-        joinPath(isDirectory ? path : fs::path(path).parent_path().string(),
-                 ".trial-" + std::to_string(std::random_device()()));
+    std::string trial = file.replace_filename(
+        ".trial-" + std::to_string(std::random_device()()));
     writeFile(trial, "\n", /*syncs=*/false);
     std::remove(trial.c_str());
   } catch (const Error &error) {
@@ -122,7 +130,8 @@ void partita::writeStatus(const Options &options, const RunStatus &ending) {
   for (const auto &[key, value] : ending.findings)
     status[key] = value;
   try {
-    writeFile(options.status, dumpJson(status) + '\n');
+    writeFile(options.status, dumpJson(status) + '\n', /*syncs=*/true,
+              FileKind::output);
   } catch (const Error &error) {
     std::fprintf(stderr, "warning: %s\n", error.what());
   }

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "train/Report.h"
+#include "io/OutputFile.h"
 
 #include <nlohmann/json.hpp>
 
@@ -32,6 +33,7 @@ using namespace partita;
 Metrics::Metrics(const Options &options, std::int64_t done)
     : options(options), file(nullptr, std::fclose) {
   if (!options.metrics.empty()) {
+    restoreFolderOf(options.metrics);
     file.reset(std::fopen(options.metrics.c_str(), done > 0 ? "a" : "w"));
     if (!file)
       throw Error("cannot create '" + options.metrics +

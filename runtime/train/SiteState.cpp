@@ -204,18 +204,27 @@ void SiteState::rescue(OuterState &outer, const RunState &run) {
   site.barrier();
 }
 
+/// --site-dir may hold other things, so only the files of replicas go.
+static void removeReplicas(const fs::path &saved) {
+  // Other ranks of the host are removing the same files.
+  std::error_code ignored;
+  for (fs::directory_iterator each(saved, ignored), end; each != end;
+       each.increment(ignored))
+    if (each->path().filename().string().rfind("replica-", 0) == 0)
+      fs::remove(*each, ignored);
+  fs::remove(saved, ignored);
+}
+
 void SiteState::prune(std::int64_t step) {
   if (job.options.checkpoint.empty())
     return;
   std::string kept = listCheckpointsOfRun();
-  // Other ranks of the host are removing the same files.
-  std::error_code ignored;
   if (kept.find(nameOfStep(step)) != std::string::npos)
-    fs::remove_all(joinPath(folder, kRescueFolder), ignored);
+    removeReplicas(joinPath(folder, kRescueFolder));
   if (isFolder(folder))
     for (const fs::path path : listCheckpoints(folder))
       if (kept.find(path.filename().string() + '\n') == std::string::npos)
-        fs::remove_all(path, ignored);
+        removeReplicas(path);
 }
 
 //===----------------------------------------------------------------------===//

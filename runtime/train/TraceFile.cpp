@@ -103,7 +103,7 @@ void TraceFile::onRunEnd() {
   std::string text = traceJson(
       ranks, {program.name, program.scheduleHash, isGpu ? "cuda" : "cpu",
               run.job.threads, run.job.oneProcess, program.globalBatch});
-  writeFile(options.trace, text);
+  writeFile(options.trace, text, /*syncs=*/true, FileKind::output);
   if (!run.isLoggingRank())
     return;
   std::fputs(

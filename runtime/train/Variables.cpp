@@ -200,7 +200,7 @@ void partita::saveGradients(const Program &program, float factor,
                         gradient.name,
                     DType::f32, savedDims(program, gradient));
   if (world.rank == 0)
-    writer.begin(path);
+    writer.begin(path, FileKind::output);
   for (const Tensor &gradient : program.gradients)
     gatherChunks(program, gradient, world, rank,
                  [&](std::vector<std::byte> &chunk) {

@@ -1,1 +1,2 @@
-partita_add_tool(partita-opt partita-opt.cpp LINK PartitaPhases PartitaFaults)
+partita_add_tool(partita-opt partita-opt.cpp
+  LINK PartitaPhases PartitaFaults PartitaNNExport)

@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/Export/OutputStream.h"
 #include "dialects/Upgrade.h"
 #include "mlir/Pass/PassInstrumentation.h"
 #include "mlir/Support/FileUtilities.h"
@@ -19,7 +20,6 @@
 #include "test/lib/Faults/Passes.h"
 #include "llvm/Support/InitLLVM.h"
 #include "llvm/Support/MemoryBuffer.h"
-#include "llvm/Support/ToolOutputFile.h"
 
 using namespace mlir;
 
@@ -58,13 +58,19 @@ int main(int argc, char **argv) {
     inputName = "/dev/null";
   std::string error;
   auto input = openInputFile(inputName, &error);
-  auto output = input ? openOutputFile(outputName, &error) : nullptr;
-  if (!output) {
+  if (!input) {
     llvm::errs() << error << '\n';
     return EXIT_FAILURE;
   }
-  if (failed(MlirOptMain(output->os(), std::move(input), registry, config)))
+  if (outputName == "-")
+    return asMainReturnCode(
+        MlirOptMain(llvm::outs(), std::move(input), registry, config));
+  // A pass that fails must leave an earlier output as it is.
+  partita::nn::OutputStream output(outputName);
+  llvm::ExitOnError exitOnError;
+  exitOnError(output.check());
+  if (failed(MlirOptMain(output, std::move(input), registry, config)))
     return EXIT_FAILURE;
-  output->keep();
+  exitOnError(output.commit());
   return EXIT_SUCCESS;
 }

@@ -7,11 +7,11 @@
 
 #include "Command.h"
 #include "Config.h"
+#include "dialects/NN/Export/OutputStream.h"
 #include "runtime/base/ErrorReport.h"
 #include "tools/lib/Launch/Process.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
-#include "llvm/Support/ToolOutputFile.h"
 
 namespace partita::driver {
 
@@ -58,19 +58,14 @@ int fail(const llvm::Twine &message) {
 }
 
 bool writeFile(const std::string &path, Writer write) {
-  std::error_code error;
-  llvm::ToolOutputFile file(path, error, llvm::sys::fs::OF_Text);
-  if (!error) {
-    write(file.os());
-    file.os().flush();
-    error = file.os().error();
-    file.os().clear_error();
+  // What was printed so far must come first on /dev/stdout.
+  llvm::outs().flush();
+  if (llvm::Error error =
+          nn::writeComplete(path == "-" ? "/dev/stdout" : path, write)) {
+    fail(toString(std::move(error)));
+    return false;
   }
-  if (error)
-    fail("cannot write " + path + ": " + error.message());
-  else
-    file.keep();
-  return !error;
+  return true;
 }
 
 bool writeOutput(const llvm::Twine &what, const std::string &path,

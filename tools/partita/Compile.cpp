@@ -28,12 +28,15 @@
 #include "passes/Plan/Request/PlanWriter.h"
 #include "passes/Plan/Search/Progress.h"
 #include "passes/Verify/ScheduleChecks.h"
+#include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "tools/lib/Frontend/Version.h"
 #include "tools/lib/Launch/OpenChoices.h"
 #include "tools/lib/Sweep/PlanReport.h"
 #include "tools/lib/Sweep/WaitingAdvice.h"
+#include "llvm/ADT/ScopeExit.h"
+#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/JSON.h"
 
@@ -446,10 +449,24 @@ int Compilation::writeProgram() {
                        .stepSeconds)
                .str()});
   }
-  std::string directory = emit == "source" ? output : output + ".src";
+  // A program looks for its folder beside the target of a link. Beside a device
+  // there is no place for it.
+  std::string directory =
+      emit == "source" ? output : followLinks(output) + ".src";
+  llvm::SmallString<128> scratch;
+  if (isDevice(output)) {
+    if (std::error_code error =
+            llvm::sys::fs::createUniqueDirectory("partita-source", scratch))
+      return fail("cannot create a temporary directory: " + error.message());
+    directory = (scratch + "/train.src").str();
+  }
+  auto removeScratch = llvm::make_scope_exit([&] {
+    if (!scratch.empty())
+      (void)llvm::sys::fs::remove_directories(scratch);
+  });
   if (failed(codegen::emitProgram(module, source, directory)))
     return kFailure;
-  if (!isIntermediate)
+  if (!isIntermediate && scratch.empty())
     say() << "emitted   " << directory << '\n';
   if (emit == "source")
     return kSuccess;
@@ -457,7 +474,8 @@ int Compilation::writeProgram() {
     return fail(llvm::toString(std::move(error)));
   if (!isIntermediate)
     say() << "built     " << output
-          << "; run it with --help to see what it can do\n";
+          << (scratch.empty() ? "; run it with --help to see what it can do\n"
+                              : ", without its folder of source and weights\n");
   return kSuccess;
 }
 
@@ -495,6 +513,12 @@ int runCompile(const Words &words) {
   bool writesProgram = line.emit.empty() || line.emit == "source";
   if (writesProgram && line.output.empty())
     return line.usageError("where to? give the program's name with -o");
+  if (llvm::sys::fs::equivalent(line.operands[0], line.output))
+    return line.usageError("-o names the model itself; give another name");
+  if (line.emit == "source" && isDevice(line.output) &&
+      !llvm::sys::fs::equivalent(line.output, "/dev/null"))
+    return line.usageError("--emit source writes several files; give -o the "
+                           "name of a directory");
   if (std::string error = line.checkTarget(); writesProgram && !error.empty())
     return line.usageError(error);
 

@@ -8,6 +8,7 @@
 #include "Config.h"
 #include "ConfigReader.h"
 #include "passes/Train/RuleText.h"
+#include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
 #include "runtime/text/TextFile.h"
@@ -508,10 +509,11 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
           (isAmbiguous ? train.subcommandName + "." : "") + keyOf(option.name),
           values);
   }
-  return llvm::writeToOutput(file, [&](llvm::raw_ostream &os) {
-    os << text;
-    return llvm::Error::success();
-  });
+  OutputFile output;
+  std::error_code error = output.open(file, FileKind::own);
+  if (!error)
+    error = output.write(text.data(), text.size());
+  return llvm::errorCodeToError(error ? error : output.commit(/*syncs=*/true));
 }
 
 } // namespace partita::driver

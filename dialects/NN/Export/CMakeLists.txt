@@ -6,6 +6,7 @@ partita_add_library(PartitaNNExport
   MergeAdapters.cpp
   ModelWriter.cpp
   OpenAxes.cpp
+  OutputStream.cpp
   PeftAdapter.cpp
   TrainedModel.cpp
   TrainedSettings.cpp

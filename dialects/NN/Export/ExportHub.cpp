@@ -7,13 +7,16 @@
 
 #include "dialects/NN/Export/ExportHub.h"
 #include "dialects/NN/Export/MergeAdapters.h"
-#include "dialects/NN/Export/ModelWriter.h"
+#include "dialects/NN/Export/OutputStream.h"
 #include "dialects/NN/Export/PeftAdapter.h"
 #include "dialects/NN/Export/TrainedSettings.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Import/FourBitTensors.h"
 #include "runtime/io/Json.h"
+#include "runtime/io/SafetensorsFormat.h"
+#include "runtime/io/TrainingNotes.h"
 #include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/MemoryBuffer.h"
 #include "llvm/Support/Regex.h"
 #include <filesystem>
 #include <nlohmann/json.hpp>
@@ -52,6 +55,18 @@ constexpr const char *kCompanions[] = {"added_tokens.json",
                                        "vocab.json",
                                        "vocab.txt"};
 
+/// Returns true if a file of weights has a note that only Partita writes.
+/// Exports up to version 0.4.0 have just that of their step.
+bool isOwnExport(const files::path &file) {
+  auto buffer = MemoryBuffer::getFile(file.string(), /*IsText=*/false,
+                                      /*RequiresNullTerminator=*/false);
+  safetensors::Contents contents;
+  return buffer &&
+         safetensors::read((*buffer)->getBuffer(), contents).empty() &&
+         (contents.metadata["producer"] == "partita" ||
+          contents.metadata.count(kStepNote) > 0);
+}
+
 /// Collects files beside a folder's own, and replaces these when all are
 /// written.
 class StagedFolder {
@@ -65,6 +80,12 @@ public:
   }
 
   Error create() {
+    for (const files::path &file : listWeights())
+      if (file.extension() == ".safetensors" && !isOwnExport(file))
+        return createStringError(
+            "the result would replace " + quote(file.string()) +
+            ", which Partita has not marked as its export; move that away, or "
+            "name another folder with partita export -o");
     std::error_code error;
     files::remove_all(scratch(), error);
     files::create_directories(scratch(), error);
@@ -105,14 +126,8 @@ public:
   Error commit() {
     // The weights of an earlier export would be loaded in place of the new
     // ones.
-    Regex isWeights(
-        "^((adapter_)?model(-[0-9]+-of-[0-9]+)?\\.safetensors(\\.index\\.json)?"
-        "|adapter_config\\.json)$");
+    std::vector<files::path> stale = listWeights();
     std::error_code error;
-    std::vector<files::path> stale;
-    for (const auto &entry : files::directory_iterator(folder, error))
-      if (isWeights.match(entry.path().filename().string()))
-        stale.push_back(entry.path());
     for (const auto &entry : std::vector<files::directory_entry>(
              files::directory_iterator(scratch(), error), {})) {
       files::path target = folder / entry.path().filename();
@@ -129,6 +144,18 @@ public:
   }
 
 private:
+  std::vector<files::path> listWeights() const {
+    Regex isWeights(
+        "^((adapter_)?model(-[0-9]+-of-[0-9]+)?\\.safetensors(\\.index\\.json)?"
+        "|adapter_config\\.json)$");
+    std::vector<files::path> found;
+    std::error_code missing;
+    for (const auto &entry : files::directory_iterator(folder, missing))
+      if (isWeights.match(entry.path().filename().string()))
+        found.push_back(entry.path());
+    return found;
+  }
+
   files::path scratch() const { return folder / ".incomplete"; }
   Error check(std::error_code error) const {
     if (!error)

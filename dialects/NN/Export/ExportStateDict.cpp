@@ -12,7 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/MergeAdapters.h"
-#include "dialects/NN/Export/ModelWriter.h"
+#include "dialects/NN/Export/OutputStream.h"
 #include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/AbsentTensors.h"
@@ -266,7 +266,7 @@ Error writeStateDict(const StateEntries &entries, const TrainedModel &model,
     };
     return widthOf(entries.at(a.name)) > widthOf(entries.at(b.name));
   });
-  safetensors::Metadata notes = {{"format", "pt"}};
+  safetensors::Metadata notes = {{"format", "pt"}, {"producer", "partita"}};
   if (std::string step = model.step(); !step.empty())
     notes[kStepNote] = step;
   return writeComplete(path, [&](raw_ostream &os) {

@@ -13,14 +13,12 @@
 
 #include "dialects/NN/Export/ModelWriter.h"
 
+#include "dialects/NN/Export/OutputStream.h"
 #include "llvm/ADT/STLExtras.h"
-#include "llvm/ADT/SmallString.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/MathExtras.h"
 #include "llvm/Support/Path.h"
 #include "llvm/Support/raw_ostream.h"
-#include <optional>
-#include <unistd.h>
 
 using namespace llvm;
 using namespace onnx;
@@ -55,62 +53,6 @@ std::string fieldHead(unsigned field, uint64_t length) {
 constexpr unsigned kModelGraph = 7;
 constexpr unsigned kGraphInitializer = 5;
 constexpr unsigned kTensorRawData = 9;
-
-/// A file that appears under its name when it is complete.
-class PendingFile {
-public:
-  explicit PendingFile(StringRef path) : path(path.str()) {}
-  ~PendingFile() {
-    if (!temporary.empty())
-      sys::fs::remove(temporary);
-  }
-  PendingFile(const PendingFile &) = delete;
-  PendingFile &operator=(const PendingFile &) = delete;
-
-  Error open() {
-    SmallString<128> name;
-    int descriptor;
-    // Readable by others like any file the user writes.
-    if (std::error_code error = sys::fs::createUniqueFile(
-            path + ".%%%%%%.tmp", descriptor, name, sys::fs::OF_None,
-            sys::fs::all_read | sys::fs::owner_write))
-      return fail("cannot write '" + path + "': " + error.message());
-    temporary = std::string(name);
-    stream.emplace(descriptor, /*shouldClose=*/true);
-    fileDescriptor = descriptor;
-    return Error::success();
-  }
-
-  raw_fd_ostream &out() { return *stream; }
-
-  Error commit() {
-    stream->flush();
-    if (!stream->has_error() && fsync(fileDescriptor) != 0)
-      return fail("cannot write '" + path + "': " +
-                  std::error_code(errno, std::generic_category()).message());
-    stream->close();
-    if (stream->has_error()) {
-      std::string message = stream->error().message();
-      stream->clear_error();
-      return fail("cannot write '" + path + "': " + message);
-    }
-    if (sys::fs::rename(temporary, path)) {
-      // A mounted bucket may rename and overwrite nothing. The destructor
-      // removes the draft.
-      (void)sys::fs::remove(path);
-      std::error_code error = sys::fs::copy_file(temporary, path);
-      return error ? fail("cannot write '" + path + "': " + error.message())
-                   : Error::success();
-    }
-    temporary.clear();
-    return Error::success();
-  }
-
-private:
-  std::string path, temporary;
-  std::optional<raw_fd_ostream> stream;
-  int fileDescriptor = -1;
-};
 
 /// The parts of a serialised model.
 struct Parts {
@@ -176,19 +118,22 @@ Expected<std::string> writeModel(const ModelProto &model,
                                  const std::vector<Payload> &payloads,
                                  StringRef path, uint64_t limit) {
   Parts parts = Parts::of(model, payloads);
-  PendingFile file(path);
+  auto writeParts = [&](raw_ostream &os) { parts.write(os); };
   if (parts.size() <= limit) {
-    if (Error error = file.open())
-      return error;
-    parts.write(file.out());
-    if (Error error = file.commit())
+    if (Error error = writeComplete(path, writeParts))
       return error;
     return std::string();
   }
 
-  std::string sidePath = (path + ".data").str();
-  PendingFile side(sidePath);
-  if (Error error = side.open())
+  std::string destination = followLinks(path.str());
+  bool discards = sys::fs::equivalent(destination, "/dev/null");
+  if (isDevice(destination) && !discards)
+    return fail("the model needs a second file for its weights, which cannot "
+                "lie beside '" +
+                path + "'; name a regular file");
+  std::string sidePath = discards ? destination : destination + ".data";
+  OutputStream side(sidePath);
+  if (Error error = side.check())
     return error;
   ModelProto outside = model;
   std::vector<Payload> inside = payloads;
@@ -197,8 +142,8 @@ Expected<std::string> writeModel(const ModelProto &model,
     if (inside[i].size < kSidePayload)
       continue;
     uint64_t begin = llvm::alignTo(offset, kSideAlignment);
-    side.out().write_zeros(begin - offset);
-    inside[i].write(side.out());
+    side.write_zeros(begin - offset);
+    inside[i].write(side);
     TensorProto &tensor =
         *outside.mutable_graph()->mutable_initializer(static_cast<int>(i));
     tensor.set_data_location(TensorProto::EXTERNAL);
@@ -212,23 +157,17 @@ Expected<std::string> writeModel(const ModelProto &model,
   if (parts.size() > limit)
     return fail("the model has more than " + Twine(limit) +
                 " bytes beside its initializers");
-  if (Error error = file.open())
+  OutputStream file(path);
+  writeParts(file);
+  file.flush();
+  if (Error error = file.check())
     return error;
-  parts.write(file.out());
   // The weights first: a model that names them must find them.
   if (Error error = side.commit())
     return error;
   if (Error error = file.commit())
     return error;
   return sidePath;
-}
-
-Error writeComplete(StringRef path, function_ref<void(raw_ostream &)> write) {
-  PendingFile file(path);
-  if (Error error = file.open())
-    return error;
-  write(file.out());
-  return file.commit();
 }
 
 } // namespace partita::nn::importer

@@ -48,10 +48,6 @@ llvm::Expected<std::string> writeModel(const ::onnx::ModelProto &model,
                                        llvm::StringRef path,
                                        uint64_t limit = kMessageLimit);
 
-/// Write any file the same way: complete or not at all.
-llvm::Error writeComplete(llvm::StringRef path,
-                          llvm::function_ref<void(llvm::raw_ostream &)> write);
-
 } // namespace partita::nn::importer
 
 #endif // PARTITA_DIALECTS_NN_EXPORT_MODELWRITER_H

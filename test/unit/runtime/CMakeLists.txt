@@ -18,8 +18,10 @@ partita_add_unit_test(RuntimeTest
   data/SampleOrderTest.cpp
   device/StreamTest.cpp
   io/EncodingTest.cpp
+  io/FolderLeaseTest.cpp
   io/JsonTest.cpp
   io/NpyFileTest.cpp
+  io/OutputFileTest.cpp
   io/SafetensorsTest.cpp
   measure/TimingTest.cpp
   trace/CallCheckTest.cpp
