@@ -6,14 +6,17 @@
 //===----------------------------------------------------------------------===//
 //
 //   DIRECTORY/rsh TARGET COMMAND...  runs a shell command in another copy
-//   partita-rsh --block-sigterm PROGRAM...
+//   partita-rsh --shield PROGRAM...
 //
 // The first is a link in the directory of the leader; see Copies.h. The second
-// is for Open MPI's daemons, which would answer SIGTERM by killing the ranks.
+// is for mpirun and its daemons, which would answer a stop signal by killing
+// the ranks within two seconds, however long a save takes.
 //
 //===----------------------------------------------------------------------===//
 
+#include "runtime/base/Signals.h"
 #include "tools/lib/Copies/Session.h"
+#include "tools/lib/Launch/Process.h"
 #include <csignal>
 #include <cstdio>
 
@@ -22,17 +25,22 @@ int main(int argc, char **argv) {
     std::fputs("partita-rsh is started by partita train\n", stderr);
     return 2;
   }
-  if (std::string(argv[1]) == "--block-sigterm") {
+  if (std::string(argv[1]) == partita::launch::kShieldOption) {
     sigset_t signals;
     sigemptyset(&signals);
-    sigaddset(&signals, SIGTERM);
+    // Open MPI installs handlers, so ignoring the signals would not last. It
+    // only forwards SIGUSR1, by which the launcher stops the ranks.
+    for (int number : partita::kStopSignals)
+      if (number != SIGUSR1)
+        sigaddset(&signals, number);
     sigprocmask(SIG_BLOCK, &signals, nullptr);
     execvp(argv[2], argv + 2);
     std::perror(argv[2]);
     return 127;
   }
   // The launcher needs its sessions until the ranks have saved.
-  std::signal(SIGTERM, SIG_IGN);
+  for (int number : partita::kStopSignals)
+    std::signal(number, SIG_IGN);
   std::string self = argv[0], command;
   for (int word = 2; word < argc; ++word)
     command += std::string(argv[word]) + " ";

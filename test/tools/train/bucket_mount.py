@@ -2,8 +2,9 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """usage: bucket_mount.py OBJECTS MOUNT
 
-Mounts a directory with the limits of an object store: nothing is renamed or
-linked, and a file is written once, from its start to its end.
+Mounts a directory with the limits of Mountpoint for S3: nothing is renamed or
+linked, and a file is written once, from its start to its end. A folder that
+has held a file cannot be removed, and vanishes with its last one.
 """
 
 import errno
@@ -23,7 +24,6 @@ def refuse(number):
 class Bucket(fusepy.Operations):
     rename = link = symlink = mknod = refuse(errno.ENOSYS)
     chmod = truncate = refuse(errno.EPERM)
-    mkdir, rmdir, unlink = os.mkdir, os.rmdir, os.unlink
 
     def __call__(self, operation, path, *rest):
         return getattr(self, operation)(sys.argv[1] + path, *rest)
@@ -33,13 +33,28 @@ class Bucket(fusepy.Operations):
         keys = "st_mode", "st_size", "st_nlink", "st_mtime"
         return {key: getattr(status, key) for key in keys}
 
+    def unlink(self, path):
+        os.unlink(path)
+        while (path := os.path.dirname(path)) != sys.argv[1] and not os.listdir(path):
+            os.rmdir(path)
+
+    def mkdir(self, path, _):
+        os.makedirs(path)
+
+    def rmdir(self, path):
+        # The kernel remembers a folder for a second after it has vanished.
+        if not os.path.isdir(path):
+            raise OSError(errno.EPERM, "")
+        os.rmdir(path)
+
     def statfs(self, _):
         return dict(f_bsize=4096, f_frsize=4096, f_blocks=2**30, f_bavail=2**30)
 
     def readdir(self, path, _):
-        return os.listdir(path)
+        return os.listdir(path) if os.path.isdir(path) else []
 
     def create(self, path, _):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
         return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
 
     def open(self, path, flags):

@@ -9,6 +9,7 @@ import contextlib
 import os
 import random
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -30,8 +31,9 @@ OUTPUTS = ["--checkpoint", "bucket/run", "--save", "bucket/weights"]
 
 
 @contextlib.contextmanager
-def mounted():
-    for name in "objects", "bucket":
+def mounted(place="bucket"):
+    """The first mount begins with an empty bucket, and others show the same."""
+    for name in ["objects"] * (place == "bucket") + [place]:
         shutil.rmtree(name, ignore_errors=True)
         os.mkdir(name)
     script = Path(__file__).with_name("bucket_mount.py")
@@ -39,16 +41,16 @@ def mounted():
         os.environ["SYSTEM_PYTHON"],
         script,
         Path("objects").resolve(),
-        "bucket",
+        place,
     )
     with subprocess.Popen(words) as server:
         try:
-            while not os.path.ismount("bucket"):
+            while not os.path.ismount(place):
                 assert server.poll() is None
                 time.sleep(0.02)
             yield
         finally:
-            subprocess.run(["umount", "--lazy", "bucket"])
+            subprocess.run(["umount", "--lazy", place])
 
 
 def finished_steps():
@@ -132,6 +134,25 @@ def url_is_refused():
 def hundred_kills():
     with mounted():
         survives(100, {})
+
+
+def one_writer_for_two_mounts():
+    """As on two nodes, a lock in one mount does not hold in the other."""
+
+    def flags(place, steps):
+        return "--checkpoint", f"{place}/run", "--checkpoint-every", 100, "--steps", steps
+
+    with mounted(), mounted("second"):
+        with runs.Job(*flags("bucket", 10**9), run="first") as job:
+            job.until(lambda: max(finished_steps()))
+            refusal = "another run writes checkpoints"
+            train(*flags("second", 9), "--restart", run="pod", code=1, saying=refusal)
+            job.process.kill()
+            for rank in runs.ranks():
+                os.kill(rank, signal.SIGKILL)
+        last = max(finished_steps())
+        said = train(*flags("second", last + 1), run="pod")
+        assert "waiting up to 20 s" in said and f"after step {last}" in said, said
 
 
 def new_pod_resumes():

@@ -219,6 +219,40 @@ def first_is_cut_off():
         )
 
 
+def disk_fills_up():
+    """The host of rank 0 has no room for its metrics, nor for an error."""
+    with Hosts() as hosts, contextlib.ExitStack() as undo:
+        disk = hosts.disk(1)
+        network.run("mount", "-t", "tmpfs", "-o", "size=200m", "none", disk)
+        undo.callback(network.run, "umount", "--lazy", disk)
+        hosts.shape("300kbit")
+        with hosts.job(*STEPS, "--search", "off") as job:
+            job.until(checkpoint)
+            while "going on without" not in job.said():
+                assert job.process.poll() is None, job.said()
+                with contextlib.suppress(OSError), open(disk / "fill", "ab", 0) as file:
+                    file.write(bytes(200 << 20))
+                time.sleep(0.05)
+            hosts.shape("1gbit")
+            said = job.ends(0, f"without {hosts.address(1)}: its disk is full")
+    assert said.count("going on without") == 1, said
+    train(*STEPS, run="unbroken")
+    runs.expect_same_training(RUN, "unbroken", 1e-5)
+
+
+def copy_of_diloco_run():
+    """A copy goes on from the replicas' states, and leaves them to its original."""
+    flags = "--sync", "diloco", "--mix-every", 4, "--search", "off", "--steps"
+    with Hosts() as hosts:
+        with hosts.job(*flags, 10, hosts=(1, 2)) as job:
+            job.ends()
+        shutil.copytree(RUN, "copy", symlinks=True)
+        for run in "copy", RUN:
+            with hosts.job(*flags, 20, "--run-dir", run, hosts=(1, 2)) as job:
+                job.ends()
+    runs.expect_same_training(RUN, "copy")
+
+
 def mpirun_hangs_once():
     """A healthy host stays, both at the start and after another is lost."""
     with Hosts() as hosts:

@@ -7,6 +7,7 @@ The hosts of hosts.py have a real sshd, and names that only ssh knows.
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -230,6 +231,24 @@ def ordinary_logins():
         flags = "--remote-dir", Path("file/below").resolve(), "--hosts", "a"
         with hosts.job(*SHORT, "--ssh", f"ssh -F {config}", *flags) as job:
             assert "password" not in job.ends(1, "Not a directory")
+
+
+def agent_stays_at_home():
+    with Rented() as hosts:
+        config = hosts.folder / "config"
+        config.write_text("ForwardAgent yes\n" + config.read_text())
+        agent = hosts.folder / "agent"
+        with subprocess.Popen(["ssh-agent", "-Da", agent]) as process:
+            os.environ["SSH_AUTH_SOCK"] = str(agent)
+            here = shlex.quote(os.getcwd())
+            prepare = "--prepare", f'echo "<$SSH_AUTH_SOCK>" >{here}/socket'
+            try:
+                with hosts.run_on("a", *SHORT, *prepare) as job:
+                    job.ends()
+            finally:
+                del os.environ["SSH_AUTH_SOCK"]
+                process.kill()
+        assert Path(hosts.disk(1), "socket").read_text() == "<>\n"
 
 
 def copy_resumes():

@@ -158,6 +158,14 @@ def ranks():
     return found
 
 
+def signal_all(variable, number):
+    """Signals each process that has `variable`, as a scheduler does a job's."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if variable.encode() in (process / "environ").read_bytes().split(b"\0"):
+                os.kill(int(process.name), number)
+
+
 def main(cases, names):
     set_up()
     for name in names:

@@ -7,7 +7,9 @@
 
 #include "tools/lib/Copies/Session.h"
 #include "runtime/base/Clock.h"
+#include "runtime/base/Signals.h"
 #include "tools/lib/Launch/Process.h"
+#include <algorithm>
 #include <array>
 #include <cmath>
 #include <cstdio>
@@ -120,7 +122,10 @@ void serveSession(const std::string &leader, const Message &request) {
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   // Slurm signals every process of a job, but only the ranks are to stop.
   for (int number = 1; number < NSIG; ++number)
-    std::signal(number, number == SIGTERM ? SIG_IGN : SIG_DFL);
+    std::signal(number, std::count(std::begin(kStopSignals),
+                                   std::end(kStopSignals), number) > 0
+                            ? SIG_IGN
+                            : SIG_DFL);
   std::vector<Peer> peers;
   for (int each = 0; each < kConnections; ++each) {
     peers.push_back(

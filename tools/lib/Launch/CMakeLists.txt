@@ -5,10 +5,13 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Dependencies.cpp
   DetachedProcess.cpp
   DetectedMachine.cpp
+  DirectoryIdentity.cpp
   EarlierJob.cpp
   Flags.cpp
   Gpus.cpp
   HostFacts.cpp
+  HostFolder.cpp
+  KilledRanks.cpp
   Libraries.cpp
   LocalLauncher.cpp
   Mirror.cpp
@@ -17,6 +20,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Network.cpp
   OpenChoices.cpp
   OpenMpi.cpp
+  OutsideFolder.cpp
   Placement.cpp
   Process.cpp
   ProgramCache.cpp
@@ -30,6 +34,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Shipping.cpp
   Shortages.cpp
   SiteJobs.cpp
+  SocketFolder.cpp
   SshMaster.cpp
   Staging.cpp
   Survey.cpp

@@ -10,6 +10,7 @@
 #include "runtime/base/HostShare.h"
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Datasets.h"
+#include "tools/lib/Launch/KilledRanks.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Shipping.h"
 #include "tools/lib/Launch/Shortages.h"
@@ -201,7 +202,7 @@ void Cluster::prepareStart(const HostSlots &host, const std::string &program,
   script += " " + shellQuote("." / fs::path(program).filename()) + " \"$@\"";
   for (const std::string &word : arguments)
     script += " " + shellQuote(word);
-  connection.run("printf %s " + shellQuote(script) + " > start");
+  connection.run("printf %s " + shellQuote(notingKills(script)) + " > start");
 }
 
 HostList Cluster::remaining() const {
@@ -426,15 +427,18 @@ Words Cluster::cleanUp() {
       // A replica of DiLoCo needs its last state if the run is continued.
       Connection &connection = connectionTo(host);
       Words states;
-      if (!connection.isLocal)
+      std::string ifOwn;
+      if (!connection.isLocal) {
         states = connection.askLines("ls -d " + std::string(kRemoteSites) +
                                      "/step-* 2>/dev/null; true");
+        ifOwn = HostFolder::requiringOwner(run.identity()) + " && ";
+      }
       if (states.empty()) {
-        connection.run("rm -rf " + shellQuote(connection.directory));
+        connection.run(ifOwn + "rm -rf " + shellQuote(connection.directory));
         continue;
       }
       connection.run(
-          "mv " + shellQuote(states.back()) +
+          ifOwn + "mv " + shellQuote(states.back()) +
           " . && for each in *; do "
           "case $each in step-*) ;; *) rm -rf \"$each\" ;; esac; done && "
           "mkdir " +

@@ -7,18 +7,17 @@
 
 #include "tools/lib/Launch/Connection.h"
 #include "runtime/base/Clock.h"
+#include "runtime/base/HostShare.h"
 #include "runtime/io/File.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Launch/DetachedProcess.h"
 #include "tools/lib/Launch/OpenMpi.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/SaveAndRestore.h"
-#include "llvm/Support/xxhash.h"
 #include <arpa/inet.h>
 #include <filesystem>
 #include <ifaddrs.h>
 #include <netdb.h>
-#include <unistd.h>
 
 namespace partita::launch {
 
@@ -28,12 +27,6 @@ struct ConnectionBroken : Error {
   using Error::Error;
 };
 } // namespace
-
-static std::string ownHostName() {
-  char name[256] = {};
-  gethostname(name, sizeof(name) - 1);
-  return name;
-}
 
 static std::string textOf(const sockaddr *address) {
   return inet_ntoa(reinterpret_cast<const sockaddr_in *>(address)->sin_addr);
@@ -51,7 +44,7 @@ std::string addressOf(const std::string &name) {
 
 /// mpirun also starts ranks without ssh on any address of this host.
 static bool isThisHost(const std::string &name) {
-  if (name == "localhost" || name == ownHostName())
+  if (name == "localhost" || name == hostName())
     return true;
   std::string address = addressOf(name);
   ifaddrs *interfaces = nullptr;
@@ -69,12 +62,20 @@ static std::string lastReply(llvm::StringRef output) {
   return output.rsplit(kReply).second.split('\n').first.str();
 }
 
+static std::string recordedFolderOf(const std::string &host,
+                                    const RemoteOptions &options) {
+  auto found = options.earlierDirectories.find(host);
+  return found == options.earlierDirectories.end() ? "" : found->second;
+}
+
 Connection::Connection(std::string host, const RemoteOptions &options,
-                       const RunDirectory &run, std::function<void()> meanwhile)
+                       const RunDirectory &run, std::function<void()> meanwhile,
+                       Purpose purpose)
     : name(std::move(host)), isLocal(isThisHost(name)),
-      isCopy(options.areCopies), directory("."), options(options),
-      sourceFile(run.scripts() + "/source"), meanwhile(std::move(meanwhile)),
-      ssh(isLocal ? "" : options.ssh, name),
+      isCopy(options.areCopies), folder(run.identity(), name, options.directory,
+                                        recordedFolderOf(name, options)),
+      directory("."), options(options), sourceFile(run.scripts() + "/source"),
+      meanwhile(std::move(meanwhile)), ssh(isLocal ? "" : options.ssh, name),
       heard(std::chrono::steady_clock::now()) {
   for (connect(); ssh.isConnecting(); sleepBriefly()) {
     this->meanwhile();
@@ -83,21 +84,18 @@ Connection::Connection(std::string host, const RemoteOptions &options,
   }
   if (std::optional<std::string> said = ssh.failure())
     throw Error("host " + name + ": ssh failed: " + *said);
-  std::string root = options.directory.empty()
-                         ? "\"${XDG_CACHE_HOME:-$HOME/.cache}\"/partita/runs"
-                         : shellQuote(options.directory);
-  // With the host's name, because hosts may share their home directories.
-  std::string own =
-      isLocal
-          ? shellQuote(run.localRanks() + "-" + name)
-          : root + "/" +
-                llvm::utohexstr(llvm::xxh3_64bits(ownHostName() + run.path())) +
-                "-" + name;
-  if (auto earlier = options.earlierDirectories.find(name);
-      earlier != options.earlierDirectories.end() && !isLocal)
-    own = shellQuote(earlier->second);
-  directory = ask("mkdir -p -- " + own + " 2>&1 && CDPATH= cd -- " + own +
-                  " 2>&1 && pwd; true");
+  if (isLocal) {
+    directory = run.localRanks() + "-" + name;
+    makeFolder(directory);
+  } else if (purpose == Purpose::visit) {
+    // Only a login that works can tell that the directory is gone.
+    std::string found = ask("printf :; " + folder.visiting());
+    if (!found.empty() && found.rfind(":/", 0) != 0)
+      throw NoEarlierDirectory("host " + name + " has no job of this run");
+    directory = found.erase(0, 1);
+  } else {
+    directory = ask(folder.entering());
+  }
   if (directory.empty())
     throw Error("host " + name + ": '" + options.ssh +
                 "' did not run a command there");
@@ -116,7 +114,7 @@ Words Connection::shell(const std::string &script) const {
 
 Words Connection::login(const std::string &script, bool isShared) const {
   if (isLocal)
-    return {"sh", "-c", (isCopy ? "trap '' TERM; " : "") + script};
+    return {"sh", "-c", script};
   Words command = ssh.command(isShared);
   command.insert(command.end(), {name, forAnyShell(script)});
   return command;
@@ -131,14 +129,13 @@ Words Connection::rsync(const std::string &remote, Words arguments) const {
   // rsync would take a login script's greeting for a part of its protocol.
   std::string filter = "\"$@\" | while read -r line; do case $line in *" +
                        kReply + ") exec cat;; esac; done";
-  arguments.insert(arguments.begin(),
-                   {requireTool("rsync", "rsync"), "--recursive", "--times",
-                    "--omit-dir-times", "--copy-links", "--modify-window=-1",
-                    "--blocking-io",
-                    "--rsh=sh -c '" +
-                        (isCopy ? "trap \"\" TERM; " + filter : filter) +
-                        "' sh " + llvm::join(ssh.command(), " "),
-                    "--rsync-path=" + forAnyShell(server)});
+  arguments.insert(
+      arguments.begin(),
+      {requireTool("rsync", "rsync"), "--recursive", "--times",
+       "--omit-dir-times", "--copy-links", "--modify-window=-1",
+       "--blocking-io",
+       "--rsh=sh -c '" + filter + "' sh " + llvm::join(ssh.command(), " "),
+       "--rsync-path=" + forAnyShell(server)});
   return arguments;
 }
 
@@ -264,9 +261,8 @@ bool Connection::hasSame(const std::string &path, const Words &flags) {
   return matches("--no-checksum") || matches("--checksum");
 }
 
-/// A loop that tests whether each rank runs, followed by `action`. Process ids
-/// are reused, so a rank is also known by its directory.
-static std::string forEachRank(const std::string &action) {
+std::string forEachRank(const std::string &action) {
+  // Process ids are reused, so a rank is also known by its directory.
   return "for pid in $(cat pids 2>/dev/null); do [ /proc/$pid/cwd -ef . ] " +
          action + "; done";
 }

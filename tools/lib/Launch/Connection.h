@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_CONNECTION_H
 
 #include "partita/types.h"
+#include "tools/lib/Launch/HostFolder.h"
 #include "tools/lib/Launch/RunDirectory.h"
 #include "tools/lib/Launch/SshMaster.h"
 #include "tools/lib/Launch/Training.h"
@@ -26,15 +27,24 @@ struct NoWorkingDirectory : Error {
   using Error::Error;
 };
 
+/// The working directory of an earlier job is gone, or is another run's.
+struct NoEarlierDirectory : Error {
+  using Error::Error;
+};
+
 /// A host, reached by ssh and rsync unless it is this one. It sends heartbeats,
 /// so an operation may take any time and still ends if the host vanishes.
 /// Operations throw `Error`. They are repeated after a broken connection, so
 /// scripts must bear that.
 class Connection {
 public:
-  /// Creates the working directory. `meanwhile` is called during every wait.
+  /// A visit creates no working directory, and enters only the recorded one.
+  enum class Purpose : uint8_t { work, visit };
+
+  /// `meanwhile` is called during every wait.
   Connection(std::string name, const RemoteOptions &options,
-             const RunDirectory &run, std::function<void()> meanwhile);
+             const RunDirectory &run, std::function<void()> meanwhile,
+             Purpose purpose = Purpose::work);
 
   /// Runs a shell script in the working directory.
   void run(const std::string &script);
@@ -90,8 +100,11 @@ public:
 
   const std::string name;
   const bool isLocal;
-  /// If set, a scheduler may send SIGTERM to each process on the host.
   const bool isCopy;
+  /// Returns true if a scheduler that stops the launcher may signal each
+  /// process on this host too.
+  bool sharesSignals() const { return isLocal || isCopy; }
+  const HostFolder folder;
   /// The working directory; absolute.
   std::string directory;
   /// Whether the inputs of the run have been put there.
@@ -128,6 +141,10 @@ inline const std::string kReply = "partita-reply:";
 /// This flag makes rsync write into the target file itself, so that a large
 /// copy can resume after a broken connection.
 constexpr char kKeepPartial[] = "--inplace";
+
+/// Returns a shell loop that tests whether each rank of the working directory
+/// runs, followed by `action`, such as "&& kill $pid".
+std::string forEachRank(const std::string &action);
 
 /// Returns the IPv4 address of a name, or "".
 std::string addressOf(const std::string &name);

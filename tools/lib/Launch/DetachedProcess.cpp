@@ -25,7 +25,7 @@ fi
 )sh";
 
 /// Prints "STREAM BASE64" for new bytes, and at last "exit CODE". The other
-/// lines end this loop when nobody reads them.
+/// lines end this loop when nobody reads them. A full disk leaves no code.
 static constexpr char kFollow[] = R"sh(
 send() {
   [ $4 -le $3 ] ||
@@ -33,7 +33,7 @@ send() {
 }
 cd "$folder" && read parent <parent || { echo "${reply}exit 255"; exit; }
 while echo "${reply}runs"; do
-  [ /proc/$parent/cwd -ef . ] || code=$(cat code || echo 255)
+  [ /proc/$parent/cwd -ef . ] || { code=$(cat code); code=${code:-255}; }
   set -- $(stat -c %s out err requests)
   send 0 out $out $1; send 1 err $err $2; send 2 requests $requests $3
   out=$1 err=$2 requests=$3
@@ -104,12 +104,16 @@ std::optional<int> DetachedProcess::poll() {
 }
 
 std::string DetachedProcess::signalling(int number) const {
-  return "folder=" + shellQuote(folder) + "; " + signallingIn(number);
+  // On this host, the folder moves if the run directory is renamed.
+  return "folder=" + shellQuote(folder) +
+         "; [ -d \"$folder\" ] || folder=$(find /proc/[0-9]*/cwd -maxdepth 0 "
+         "-lname \"*/${folder##*/}\" 2>/dev/null | head -n 1); " +
+         signallingIn(number);
 }
 
-void DetachedProcess::signal(int number) {
+void DetachedProcess::send(const std::string &command) {
   if (!exitCode && host.isConnected())
-    signals.emplace_back(host.login(signalling(number)),
+    signals.emplace_back(host.login(command),
                          ProcessOptions{/*captures=*/true});
 }
 

@@ -29,8 +29,11 @@ public:
 
   /// Reads the streams, and returns the exit code once they are complete.
   std::optional<int> poll();
-  void signal(int number);
+  void signal(int number) { send(signalling(number)); }
+  /// Runs a script on the host, unless the process has ended.
+  void send(const std::string &command);
   /// Returns a script that sends the signal, from any directory of the host.
+  /// It leaves the folder of the process in $folder.
   std::string signalling(int number) const;
   /// Returns a script that kills all such processes of a working directory.
   static std::string killingAll();

@@ -15,6 +15,7 @@
 #include "tools/lib/Launch/SiteJobs.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/Regex.h"
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
@@ -28,30 +29,43 @@ std::optional<JobRecord> JobRecord::read(const std::string &run) {
   Json json;
   if (!fileExists(file) || parseJson(MappedFile(file).text(), json))
     return std::nullopt;
-  JobRecord record{stringOrEmpty(memberOf(json, "run")),
+  JobRecord record{stringOrEmpty(memberOf(json, "id")),
+                   stringOrEmpty(memberOf(json, "run")),
                    stringOrEmpty(memberOf(json, "ssh")),
                    stringOrEmpty(memberOf(json, "remote_dir")),
                    {},
                    {},
                    memberOf(json, "relay") == true,
                    memberOf(json, "open") == true};
-  // The job belongs to the original, unless the directory was moved.
-  if (std::error_code ignored;
-      fileExists(RunDirectory::jobRecordOf(record.run)) &&
-      !fs::equivalent(record.run, run, ignored))
-    return std::nullopt;
   for (const auto &[name, directory] : memberOf(json, "hosts").items())
     if (HostList parsed; parseHosts(name, parsed).empty())
       record.directories[name] = stringOrEmpty(directory);
   for (const Json &flag : memberOf(json, "outputs")) {
     auto kind = Path(integerOf(memberOf(flag, "kind")).value_or(0));
-    std::string value = stringOrEmpty(memberOf(flag, "value"));
+    std::string name = stringOrEmpty(memberOf(flag, "name")),
+                value = stringOrEmpty(memberOf(flag, "value"));
+    // The name becomes a path in the scripts that a host runs.
+    if (!llvm::Regex("^--[a-z][-a-z]*$").match(name))
+      continue;
     record.outputs.push_back(
-        {stringOrEmpty(memberOf(flag, "name")),
-         kind == Path::none ? value : absolutePath(joinPath(run, value)),
+        {name, kind == Path::none ? value : absolutePath(joinPath(run, value)),
          kind});
   }
   return record;
+}
+
+bool JobRecord::belongsTo(const RunDirectory &directory) const {
+  const DirectoryIdentity &identity = directory.identity();
+  if (!id.empty())
+    return id == identity.self.id ||
+           (id == identity.original.id &&
+            identity.findOriginal() == DirectoryIdentity::Original::gone);
+  // A released run has no id, so only a directory at its old path shows that
+  // this one is a copy.
+  std::error_code ignored;
+  return !identity.unmarkedStem.empty() &&
+         (!fileExists(RunDirectory::jobRecordOf(run)) ||
+          fs::equivalent(run, directory.path(), ignored));
 }
 
 void JobRecord::write(const RunDirectory &directory) const {
@@ -64,7 +78,8 @@ void JobRecord::write(const RunDirectory &directory) const {
                          ? flag.value.substr(directory.path().size() + 1)
                          : flag.value},
            {"kind", int(flag.path)}});
-  Json json = {{"run", directory.path()},
+  Json json = {{"id", id},
+               {"run", directory.path()},
                {"ssh", ssh},
                {"remote_dir", remoteDirectory},
                {"hosts", directories},
@@ -151,10 +166,22 @@ void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
 EarlierJob::EarlierJob(JobRecord given, const RunDirectory &run,
                        RemoteOptions remote)
     : record(std::move(given)), run(run), options(std::move(remote)) {
+  if (!record.belongsTo(run)) {
+    options.say(
+        "note",
+        "this directory is a copy of '" + record.run +
+            "', and leaves the job on " +
+            llvm::join(llvm::make_first_range(record.directories), ", ") +
+            " to that run");
+    return;
+  }
   options.earlierDirectories = record.directories;
   for (const std::string &name : llvm::make_first_range(record.directories))
     try {
-      hosts.emplace_back(name, options, run, throwIfInterrupted);
+      hosts.emplace_back(name, options, run, throwIfInterrupted,
+                         Connection::Purpose::visit);
+    } catch (const NoEarlierDirectory &error) {
+      options.say("note", error.what());
     } catch (const Error &error) {
       unreachable.push_back("the run's earlier job may still be running, but " +
                             std::string(error.what()));
@@ -187,8 +214,17 @@ void EarlierJob::describe() {
 }
 
 void EarlierJob::takeUp(const Flags &flags) {
+  if (!record.belongsTo(run))
+    return;
   takeUpJob(llvm::to_vector(llvm::make_pointer_range(hosts)), record.hasRelay,
             flags, run, options);
+  // The original may only have been renamed, and then needs these directories.
+  if (!record.id.empty() && record.id != run.identity().self.id)
+    for (const Connection &host : hosts)
+      if (!host.isLocal)
+        options.say("note", host.name + ":" + host.directory +
+                                " belongs to the former '" + record.run +
+                                "'; remove it unless you continue that run");
   record.isOpen = !unreachable.empty();
   record.write(run);
 }

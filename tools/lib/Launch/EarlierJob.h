@@ -21,8 +21,9 @@ namespace partita::launch {
 
 /// Tells a later launcher where the last job of a run directory is.
 struct JobRecord {
-  /// This is the path that the run directory had.
-  std::string run;
+  /// These are the id of the run, which is "" up to version 0.4.0, and the path
+  /// that its directory had.
+  std::string id, run;
   /// These are the job's --ssh and --remote-dir.
   std::string ssh, remoteDirectory;
   /// This has the working directory of each host.
@@ -34,8 +35,9 @@ struct JobRecord {
   /// This is true until the job has ended and its outputs are here.
   bool isOpen = true;
 
-  /// Returns nothing for a copy of another run's directory.
   static std::optional<JobRecord> read(const std::string &run);
+  /// Returns false for the record in a copy, whose job stays with the original.
+  bool belongsTo(const RunDirectory &directory) const;
   void write(const RunDirectory &directory) const;
 };
 
@@ -45,11 +47,13 @@ void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
                const Flags &flags, const RunDirectory &run,
                const RemoteOptions &options);
 
-/// Has a connection to each host of a recorded job that answers.
+/// Has a connection to each host of a recorded job that answers, and whose
+/// working directory is still the run's.
 class EarlierJob {
 public:
   EarlierJob(JobRecord record, const RunDirectory &run, RemoteOptions options);
 
+  bool hasHosts() const { return !hosts.empty() || !unreachable.empty(); }
   /// Says on which hosts it runs, and at which step.
   void describe();
   /// Calls takeUpJob, and closes the record if all hosts have answered.

@@ -107,8 +107,7 @@ void prepareOutputs(const Flags &flags) {
   addProgramOptions(table, options, program);
   table.parseSilently(flags.words());
   checkOutputs(options, program);
-  if (!isDevice(options.metrics))
-    checkOutput("--metrics", options.metrics, /*isDirectory=*/false);
+  checkOutput("--metrics", options.metrics, /*isDirectory=*/false);
 }
 
 } // namespace partita::launch

@@ -24,7 +24,8 @@ struct Ending {
   /// With the last two the job has not begun, because the plan needs more than
   /// ssh or counts on faster links than those of the relay.
   enum Plan : uint8_t { suits, spansSites, isMispriced } plan = suits;
-  /// This is what findShortages has found after a failure.
+  /// After a failure, these are the clauses of findKilledRanks and
+  /// findShortages.
   std::string shortages = {};
 };
 

@@ -7,6 +7,7 @@
 
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
+#include "tools/lib/Launch/KilledRanks.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/OpenMpi.h"
 #include "tools/lib/Launch/Shortages.h"
@@ -56,26 +57,34 @@ public:
       llvm::append_range(command, variablesFor(gpus));
     const Words mpirun = mpirunFor(ranksOf(compiled), flags);
     llvm::append_range(command, mpirun);
+    if (!mpirun.empty())
+      command.insert(command.begin(),
+                     {helperPath("partita-rsh"), kShieldOption});
     // env would take a path with an equals sign for a variable.
     llvm::append_values(command, "sh", "-c", "exec \"$0\" \"$@\"",
                         directory.program());
     llvm::append_range(command, flags.words());
     // An orphan saves and stops; after a second Ctrl-C, this is its second too.
-    // mpirun forwards only SIGUSR1, and kills the ranks soon after the others.
+    // mpirun forwards SIGUSR1, and is shielded from the others.
     auto toSend = [&](int signal) { return mpirun.empty() ? signal : SIGUSR1; };
+    int64_t killsBefore = countMemoryKills();
     Process job(command,
                 {/*captures=*/false, toSend(SIGINT), directory.lock()});
     int forwarded = 0;
     Ending ending{job.wait([&] {
       whileRunning();
-      if (int pending = SignalWatch::pending(); pending != forwarded)
+      if (int pending = directory.hasMoved() ? SIGTERM : SignalWatch::pending();
+          pending != forwarded)
         job.signal(toSend(forwarded = pending));
     })};
+    directory.requireInPlace();
     std::ifstream lines(report);
     for (std::string line; std::getline(lines, line);)
       ending.memoryReports.push_back(line);
     if (ending.exitCode != kSuccess && !SignalWatch::pending())
       ending.shortages =
+          describeKill("this host", ending.exitCode,
+                       countMemoryKills() > killsBefore) +
           findShortagesHere(directory, training.pipeline.forGpus);
     return ending;
   }

@@ -27,9 +27,10 @@ Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
   keep = parseWholeNumber(flags.find("--keep").value_or(""), hint)
              .value_or(Options().keep);
   for (const Flag &flag : flags) {
-    if (!flag.isOutput() || isDevice(flag.value))
-      continue;
     fs::path path = flag.value, remote = "outputs/" + flag.name.substr(2);
+    // Every host has a /dev/stdout and a /dev/null.
+    if (!flag.isOutput() || (isDevice(path) && path.parent_path() == "/dev"))
+      continue;
     if (flag.path == CommandLine::Path::outputDirectory)
       outputs.push_back({flag, path, remote, remote});
     else
@@ -59,7 +60,8 @@ void Mirror::begin(Flags &flags) {
                       std::string("--include=/") + kRescueFile, "--exclude=*");
   host.push({checkpoints + "/"}, kRemoteCheckpoints, filters);
   for (const Output &output : outputs)
-    if (output.flag.name == "--metrics" && fileExists(output.flag.value))
+    if (output.flag.name == "--metrics" && fileExists(output.flag.value) &&
+        !isDevice(output.flag.value))
       host.push({output.flag.value}, output.remote);
     else if (output.flag.name == "--keep-best" && isFolder(output.flag.value))
       host.push({output.flag.value + "/"}, output.remote);
@@ -82,7 +84,7 @@ void Mirror::update() {
     return;
   fetchedListing = host.checkpoints();
   fetched = std::chrono::steady_clock::now();
-  fetch();
+  fetch(/*hasEnded=*/false);
   // A request that was listed before this fetch has all its files here now.
   llvm::StringRef id = llvm::StringRef(fetchedListing)
                            .split("/request-")
@@ -93,7 +95,7 @@ void Mirror::update() {
 }
 
 void Mirror::finish() {
-  fetch();
+  fetch(/*hasEnded=*/true);
   fs::remove(mark);
 }
 
@@ -120,12 +122,14 @@ static Words filtersOf(const std::string &remote) {
   return filters;
 }
 
+static const std::string kDefineIsWhole =
+    "is_whole() { [ -s $each/index.json ] && [ ! -e $each/.incomplete ]; }\n";
+
 /// Keeps the whole checkpoints in "outgoing", since rank 0 goes on to remove
 /// old ones. Where there are no hard links, it copies those that are not
 /// `known`.
 static constexpr char kHoldCheckpoints[] = R"sh(
 set -e; rm -rf outgoing; mkdir outgoing
-is_whole() { [ -s $each/index.json ] && [ ! -e $each/.incomplete ]; }
 for each in $checkpoints/step-*[0-9]; do
   is_whole || continue
   name=${each##*/}
@@ -138,9 +142,13 @@ done
 )sh";
 
 void Mirror::pull(const Output &output) {
-  if (!isBucketLike(output.local))
+  bool isFile = output.flag.path == CommandLine::Path::outputFile;
+  // rsync renames each file that it has received, which a bucket cannot do and
+  // which would replace a link or a pipe.
+  if (!isBucketLike(output.local) &&
+      !(isFile &&
+        (fs::is_symlink(output.flag.value) || isDevice(output.flag.value))))
     return host.pull(output.remote, output.local, filtersOf(output.remote));
-  // rsync renames each file that it has received.
   std::string staging = run.scripts() + "/staging";
   Words filters = filtersOf(output.remote);
   filters.push_back("--compare-dest=" + output.local);
@@ -150,33 +158,52 @@ void Mirror::pull(const Output &output) {
     if (fs::path to = output.local / file.lexically_relative(staging);
         isFolder(file))
       makeFolder(to);
+    else if (isFile)
+      writeFile(to, MappedFile(file).text(), /*syncs=*/true, FileKind::output);
     else
       copyFile(file, to);
   fs::remove_all(staging);
 }
 
-void Mirror::fetch() {
+Words Mirror::selectWholeCheckpoints() {
+  Words filters;
+  for (const std::string &name :
+       host.askLines(kDefineIsWhole + "cd " + kRemoteCheckpoints +
+                     " && for each in step-*[0-9]; do is_whole && echo $each; "
+                     "done"))
+    filters.push_back("--include=/" + name + "/***");
+  filters.emplace_back("--exclude=*");
+  return filters;
+}
+
+void Mirror::fetch(bool hasEnded) {
   if (!store)
     store.emplace(checkpoints, /*keep=*/0);
-  std::string known;
-  for (const fs::path each : listCheckpoints(checkpoints))
-    known += each.filename();
-  std::string script = "known=" + known + " checkpoints=" + kRemoteCheckpoints +
-                       kHoldCheckpoints + "mkdir -p";
+  std::string script = "mkdir -p";
   for (const Output &output : outputs)
     script += " " + output.remote;
+  if (!hasEnded) {
+    script += "; checkpoints=" + std::string(kRemoteCheckpoints) + " known=";
+    for (const fs::path each : listCheckpoints(checkpoints))
+      script += each.filename();
+    script += "; " + kDefineIsWhole + kHoldCheckpoints;
+  }
   host.run(script);
+
   std::string incoming =
       (isBucketLike(checkpoints) ? run.scripts() : checkpoints) + "/.incoming";
   fs::remove_all(incoming);
-  Words filters = {"--compare-dest=" + checkpoints};
+  Words filters = hasEnded ? selectWholeCheckpoints() : Words();
+  filters.push_back("--compare-dest=" + checkpoints);
   // A bucket keeps no times, by which rsync would know the files that are here.
   if (isBucketLike(checkpoints))
     filters.emplace_back("--size-only");
-  host.pull("outgoing", incoming, filters);
+  host.pull(hasEnded ? kRemoteCheckpoints : "outgoing", incoming, filters);
   // In this order, the metrics here always reach the newest checkpoint.
   for (const Output &output : outputs)
-    if (output.remote != kRemoteCheckpoints)
+    // What goes into a pipe cannot be replaced by a later state.
+    if (output.remote != kRemoteCheckpoints &&
+        (hasEnded || !isDevice(output.flag.value)))
       pull(output);
   publishCheckpoints(incoming);
   fs::remove_all(incoming);
@@ -198,10 +225,16 @@ void Mirror::publishCheckpoints(const std::string &incoming) const {
   }
   syncFolder(checkpoints);
   auto count = int64_t(kept.size());
-  for (const std::string &old : listCheckpoints(checkpoints))
-    if (store && !kept.empty() && !llvm::is_contained(kept, old) &&
-        (old > kept.back() || (keep > 0 && ++count > keep)))
+  for (const std::string &old : listCheckpoints(checkpoints)) {
+    if (!store || kept.empty() || llvm::is_contained(kept, old) ||
+        !fileExists(joinPath(old, kIndexFile)))
+      continue;
+    // An intact one beyond the host's newest comes from another job.
+    if (old > kept.front() && findCheckpoint(old).found)
+      continue;
+    if (old > kept.back() || (keep > 0 && ++count > keep))
       store->discard(old);
+  }
 }
 
 } // namespace partita::launch

@@ -42,10 +42,14 @@ private:
     std::string local, remote, argument;
   };
 
-  void fetch();
+  /// After the job's end, nothing needs to be written on the host, whose disk
+  /// may be full.
+  void fetch(bool hasEnded);
   /// Sends rank 0 what the run's caller has answered.
   void sendReplies();
   void pull(const Output &output);
+  /// Returns the filters of rsync that choose the host's whole checkpoints.
+  Words selectWholeCheckpoints();
   void publishCheckpoints(const std::string &incoming) const;
   std::string identity() const;
 

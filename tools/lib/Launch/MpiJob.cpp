@@ -36,28 +36,40 @@ static const Member &headOf(llvm::ArrayRef<MpiJob::Part> parts) {
   return *parts.front().host;
 }
 
-/// A scheduler sends SIGTERM to all processes of a job. mpirun and its daemons
-/// would then kill the ranks within two seconds, however long a save takes.
 static std::string execOn(const Connection &host) {
-  return host.isCopy
-             ? "exec \"$" + std::string(kRshVariable) + "\" --block-sigterm "
-             : "exec ";
+  if (!host.sharesSignals())
+    return "exec ";
+  return "exec " +
+         (host.isLocal ? shellQuote(helperPath("partita-rsh"))
+                       : "\"$" + std::string(kRshVariable) + "\"") +
+         " " + kShieldOption + " ";
 }
 
-static int abortSignalOf(const Connection &host) {
-  return host.isCopy ? SIGHUP : SIGTERM;
+/// Returns a script that ends the job of an mpirun, and lets its ranks save.
+static std::string aborting(const DetachedProcess &mpirun) {
+  if (!mpirun.host.sharesSignals())
+    return mpirun.signalling(SIGTERM);
+  // This mpirun is deaf to SIGTERM, so the ranks beside it get that directly.
+  // Without any ranks, it may be waiting for ever for its daemons.
+  return mpirun.signalling(SIGUSR1) + " && cd -P \"$folder/..\" || exit; " +
+         forEachRank("&& kill $pid") + "; while [ -n \"$(" +
+         forEachRank("&& echo $pid") + ")\" ]; do sleep 0.1; done; " +
+         "for tick in $(seq 20); do " + mpirun.signalling(0) +
+         " || exit; sleep 0.1; done; " + mpirun.signalling(SIGKILL);
 }
 
-/// Returns a command that waits for SIGHUP, and then aborts by a new login.
-static Words guardOf(const DetachedProcess &process) {
+/// The guard ignores the stop signals, so it needs another.
+static constexpr int kGuardSignal = SIGALRM;
+
+/// Returns a command that waits for kGuardSignal, and then aborts by a new
+/// login.
+static Words guardOf(const DetachedProcess &mpirun) {
   Words command = {"sh", "-c",
-                   "trap '' TERM; trap 'kill -9 $!; exec \"$@\" >/dev/null "
-                   "2>&1' HUP; sleep 999999999 & wait",
+                   "trap 'kill -9 $!; exec \"$@\" >/dev/null 2>&1' ALRM; "
+                   "sleep 999999999 & wait",
                    "sh"};
-  llvm::append_range(
-      command,
-      process.host.login(process.signalling(abortSignalOf(process.host)),
-                         /*isShared=*/false));
+  llvm::append_range(command,
+                     mpirun.host.login(aborting(mpirun), /*isShared=*/false));
   return command;
 }
 
@@ -77,16 +89,16 @@ MpiJob::MpiJob(const OpenMpi &mpi, std::vector<Part> given,
     : mpi(mpi), parts(std::move(given)), head(headOf(parts)),
       captures(options.captures),
       mpirun(*head.connection, scriptOfHead(), options.inherited),
-      guard(guardOf(mpirun), {/*captures=*/true, SIGHUP}) {}
+      guard(guardOf(mpirun), {/*captures=*/true, kGuardSignal}) {}
 
 MpiJob::~MpiJob() {
   if (isOver)
     return;
-  guard.signal(SIGHUP);
+  guard.signal(kGuardSignal);
   guard.waitAtMost(kSecondsToEnd, [] {});
 }
 
-void MpiJob::abort() { signal(abortSignalOf(mpirun.host)); }
+void MpiJob::abort() { mpirun.send(aborting(mpirun)); }
 
 Words MpiJob::networkOptions(const Member &host) const {
   if (std::getenv("OMPI_MCA_oob_tcp_if_include") ||

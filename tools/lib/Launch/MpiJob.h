@@ -40,7 +40,7 @@ public:
   std::optional<int> poll();
   int waitAtMost(double seconds, const std::function<void()> &meanwhile);
   void signal(int number) { mpirun.signal(number); }
-  /// Lets mpirun end the ranks, which have two seconds to save.
+  /// Ends the ranks, which have at least two seconds to save.
   void abort();
 
   std::string output;

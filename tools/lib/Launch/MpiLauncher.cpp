@@ -16,6 +16,7 @@
 #include "runtime/io/File.h"
 #include "tools/lib/Launch/Cluster.h"
 #include "tools/lib/Launch/EarlierJob.h"
+#include "tools/lib/Launch/KilledRanks.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Libraries.h"
 #include "tools/lib/Launch/Mirror.h"
@@ -48,13 +49,14 @@ std::string visibleDevices(llvm::ArrayRef<int64_t> taken,
   return "CUDA_VISIBLE_DEVICES=" + list;
 }
 
-/// A run keeps its working directories if it has moved, or if the launcher's
-/// host has a new name.
+/// Adds the working directories that the last job had, of which a Connection
+/// takes only those that are marked as the run's.
 RemoteOptions remoteOptionsOf(const Training &training,
                               const RunDirectory &run) {
   RemoteOptions options = training.remote;
   if (std::optional<JobRecord> record = JobRecord::read(run.path());
-      record && record->remoteDirectory == options.directory)
+      record && record->remoteDirectory == options.directory &&
+      (!record->id.empty() || record->belongsTo(run)))
     options.earlierDirectories = record->directories;
   return options;
 }
@@ -88,8 +90,8 @@ private:
       training.warn(warning);
   }
 
-  /// Prepares each host. One that has returned and fails at this is left out
-  /// again.
+  /// Prepares each host. One that fails at this is left out if it has only just
+  /// returned, or if its disk has filled up during the run.
   void forEachHost(const HostList &placement,
                    llvm::function_ref<void(const HostSlots &)> prepare);
   Ending runJob(const HostList &placement, const plan::Plan &compiled,
@@ -108,7 +110,15 @@ private:
   /// Notes where the job runs, and whether it may still do so.
   void record(const HostList &placement, const Flags &flags, bool isOpen);
   /// Ends what is left of a job that has failed, and looks for the cause.
-  void cleanUpAfter(Ending &ending);
+  /// Returns true if that was a full disk, whose host is now left out.
+  bool cleanUpAfter(Ending &ending);
+  /// Leaves out the hosts whose disks are full, unless all are. Returns true if
+  /// there were any.
+  bool dropFullHosts();
+  void removeStatus() const {
+    fs::remove(
+        followLinks(training.programFlags.find("--status").value_or("")));
+  }
   void warnOfCheckpointsElsewhere();
 
   const Training &training;
@@ -119,7 +129,8 @@ private:
   /// saved.
   std::vector<HostList> sites;
   std::vector<CheckpointIndex> rescues;
-  bool hasAskedForDiloco = false, isRelayPriced = false, hasWarned = false;
+  bool hasAskedForDiloco = false, isRelayPriced = false, hasWarned = false,
+       hasTrained = false;
   std::chrono::steady_clock::time_point signalled;
   /// The job is being stopped for this host, unless it is "".
   std::string returnedHost;
@@ -180,22 +191,60 @@ void MpiLauncher::record(const HostList &placement, const Flags &flags,
     fs::remove(RunDirectory::jobRecordOf(directory.path()));
     return;
   }
-  JobRecord record{directory.path(), remote.ssh, remote.directory, {}, flags,
-                   sites.size() > 1, isOpen};
+  JobRecord record{directory.identity().self.id,
+                   directory.path(),
+                   remote.ssh,
+                   remote.directory,
+                   {},
+                   flags,
+                   sites.size() > 1,
+                   isOpen};
   for (Connection *host : hosts)
     record.directories[host->name] = host->directory;
   record.write(directory);
 }
 
-void MpiLauncher::cleanUpAfter(Ending &ending) {
+bool MpiLauncher::cleanUpAfter(Ending &ending) {
   // The copies end with this launcher, and a scheduler leaves little time.
   if (remote.areCopies && SignalWatch::pending())
-    return;
+    return false;
+  // Without its node the job is incomplete, and only the scheduler can replace
+  // that.
+  if (remote.areCopies)
+    for (const HostSlots &host : cluster.remaining())
+      if (Connection &copy = connectionTo(host); !copy.answers())
+        throw Error("the copy on " + host.name +
+                    " does not answer, so the job stops; started again, it "
+                    "resumes from its last checkpoint");
+  // This comes first, since the ranks that are left get killed next.
+  for (const HostSlots &host : cluster.remaining())
+    if (!SignalWatch::pending() && connectionTo(host).isAlive())
+      ending.shortages += findKilledRanks(connectionTo(host));
+  bool hadFullDisk = !SignalWatch::pending() && dropFullHosts();
   warn(cluster.dropLostHosts());
   for (const HostSlots &host : cluster.remaining())
     if (!SignalWatch::pending())
       ending.shortages +=
           findShortages(connectionTo(host), training.pipeline.forGpus);
+  return hadFullDisk;
+}
+
+bool MpiLauncher::dropFullHosts() {
+  HostList all = cluster.remaining();
+  std::vector<std::pair<HostSlots, std::string>> full;
+  // The run directory needs room whichever hosts train.
+  for (const HostSlots &host : all)
+    if (Connection &each = connectionTo(host); !each.isLocal && each.isAlive())
+      if (std::string lack = findShortages(each, /*forGpus=*/false);
+          !lack.empty())
+        full.emplace_back(host, "its disk is full" + lack);
+  if (full.size() == all.size())
+    return false;
+  for (const auto &[host, reason] : full) {
+    connectionTo(host).killRanks();
+    training.warn(cluster.drop(host, reason));
+  }
+  return !full.empty();
 }
 
 std::vector<DetectedHost> MpiLauncher::detectedHosts() {
@@ -212,9 +261,10 @@ void MpiLauncher::forEachHost(
     try {
       prepare(host);
     } catch (const Error &error) {
-      if (!cluster.hasReturned(host))
+      if (cluster.hasReturned(host))
+        training.warn(cluster.drop(host, error.what()));
+      else if (!hasTrained || !dropFullHosts())
         throw;
-      training.warn(cluster.drop(host, error.what()));
       throw HostLost(error.what());
     }
 }
@@ -228,7 +278,7 @@ void MpiLauncher::tryProgram(const HostList &placement) {
         {host.name,
          connectionTo(host).ask(
              std::string("sh ./start --libraries && rm -f pids memory ") +
-             kRescueFile)});
+             kKillsFile + " " + kRescueFile)});
   });
   warn(compareLibraries(libraries));
 }
@@ -251,7 +301,8 @@ void MpiLauncher::meanwhile() {
   job->poll();
   // mpirun kills the ranks soon after SIGTERM, but only forwards SIGUSR1. It is
   // repeated because ranks that have yet to start would miss it.
-  if ((SignalWatch::pending() || !returnedHost.empty()) &&
+  if ((SignalWatch::pending() || !returnedHost.empty() ||
+       directory.hasMoved()) &&
       secondsSince(signalled) > 10) {
     job->signal(SIGUSR1);
     signalled = std::chrono::steady_clock::now();
@@ -273,7 +324,7 @@ int MpiLauncher::supervise(const HostList &placement,
     meanwhile();
     whileRunning();
     try {
-      if (mirror)
+      if (mirror && !directory.hasMoved())
         mirror->update();
     } catch (const std::exception &error) {
       training.warn(std::string("cannot fetch the outputs of rank 0: ") +
@@ -405,12 +456,14 @@ Ending MpiLauncher::runJob(const HostList &placement,
     for (const HostSlots &host : placement)
       cluster.prepareStart(host, directory.program(), flags.words());
     record(placement, asGiven, /*isOpen=*/true);
+    hasTrained = true;
     ending.exitCode = supervise(placement, mirror);
+    // The record stays open, so the next start fetches the outputs.
+    directory.requireInPlace();
     if (sites.size() > 1)
       rescues = collectRescues(cluster.connectionsTo(placement));
     ending.returnedHost = returnedHost;
-    if (ending.exitCode != kSuccess)
-      cleanUpAfter(ending);
+    bool hadFullDisk = ending.exitCode != kSuccess && cleanUpAfter(ending);
     try {
       if (mirror)
         mirror->finish();
@@ -418,8 +471,11 @@ Ending MpiLauncher::runJob(const HostList &placement,
       // A host that is left out may have lost its disk.
       if (!cluster.isLost(hostOfRankZero(placement)))
         throw;
-      fs::remove(training.programFlags.find("--status").value_or(""));
+      removeStatus();
     }
+    // The others may well succeed where a full disk has made the job fail.
+    if (hadFullDisk)
+      removeStatus();
     // The mpirun of Open MPI 5 may exit with 0 when it has lost a daemon.
     if (std::optional<std::string> status =
             training.programFlags.find("--status");
@@ -437,7 +493,7 @@ Ending MpiLauncher::runJob(const HostList &placement,
     return ending;
   } catch (const HostLost &) {
     // Even a job that finished must run again if its outputs are incomplete.
-    fs::remove(training.programFlags.find("--status").value_or(""));
+    removeStatus();
     Ending ending{kFailure};
     cleanUpAfter(ending);
     return ending;

@@ -39,7 +39,10 @@ int execute(Words command) {
   if (getppid() != parent)
     _exit(1);
   for (int number = 1; number < NSIG; ++number)
-    std::signal(number, SIG_DFL);
+    std::signal(number,
+                options.captures && llvm::is_contained(kStopSignals, number)
+                    ? SIG_IGN
+                    : SIG_DFL);
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);

@@ -18,13 +18,18 @@ namespace partita::launch {
 
 using Words = std::vector<std::string>;
 
-/// Among a scheduler's copies, this variable has the path of partita-rsh, which
-/// has the exit code below once the copy that it is to reach has ended.
+/// In a scheduler's other copies, this variable has the path of partita-rsh.
+/// That has the exit code below once the copy that it is to reach has ended.
 constexpr char kRshVariable[] = "PARTITA_RSH";
 constexpr int kCopyIsGone = 254;
+/// With this option, partita-rsh runs mpirun or its daemon such that the stop
+/// signals do not make them kill the ranks.
+constexpr char kShieldOption[] = "--shield";
 
 struct ProcessOptions {
-  /// Collect stdout and stderr in `Process::output`.
+  /// Collect stdout and stderr in `Process::output`. Such a child serves this
+  /// process until the run has saved, so it ignores the kStopSignals, which a
+  /// scheduler may send to every process of a job.
   bool captures = false;
   /// What the child receives if this process dies.
   int orphanSignal = SIGKILL;

@@ -9,7 +9,6 @@
 #include "runtime/base/Clock.h"
 #include "runtime/comm/relay/Router.h"
 #include <cstring>
-#include <filesystem>
 
 namespace partita::launch {
 
@@ -24,20 +23,12 @@ Relay::Relay(llvm::ArrayRef<Connection *> hosts) {
     host->run("rm -rf relay && mkdir -m 700 relay");
     links.emplace_back(*host);
   }
-  if (!mkdtemp(folder.data()))
-    throw Error(std::string("cannot create a directory in /tmp: ") +
-                std::strerror(errno));
-}
-
-Relay::~Relay() {
-  std::error_code ignored;
-  std::filesystem::remove_all(folder, ignored);
 }
 
 void Relay::startRouter() {
   Descriptor listener = relay::listenAt(socket());
   if (listener.get() < 0)
-    throw Error("cannot make a Unix socket in " + folder + ": " +
+    throw Error("cannot make a Unix socket in " + folder.path() + ": " +
                 std::strerror(errno));
   router.emplace([&] {
     for (relay::Router own(std::move(listener), int(links.size()));

@@ -15,6 +15,7 @@
 
 #include "runtime/comm/relay/Frames.h"
 #include "tools/lib/Launch/Connection.h"
+#include "tools/lib/Launch/SocketFolder.h"
 #include <list>
 
 namespace partita::launch {
@@ -23,7 +24,6 @@ class Relay {
 public:
   explicit Relay(llvm::ArrayRef<Connection *> hosts);
   Relay(const Relay &) = delete;
-  ~Relay();
 
   /// Replaces the logins that have ended. Throws `Error` if a host cannot run
   /// its router.
@@ -42,11 +42,10 @@ private:
     int connection = 0;
   };
 
-  std::string socket() const { return folder + "/relay"; }
+  std::string socket() const { return folder.path() + "/relay"; }
   void startRouter();
 
-  /// Only this user may enter it.
-  std::string folder = "/tmp/partita-XXXXXX";
+  SocketFolder folder;
   std::optional<Process> router;
   std::list<Link> links;
 };

@@ -53,6 +53,8 @@ static bool withEarlierJob(
     remote.ssh = record->ssh;
   RunDirectory directory(run);
   EarlierJob job(*record, directory, remote);
+  if (!job.hasHosts())
+    return false;
   visit(job, *record);
   if (!job.unreachable.empty())
     throw Error(llvm::join(job.unreachable, "; "));

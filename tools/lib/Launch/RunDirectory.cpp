@@ -8,12 +8,15 @@
 #include "tools/lib/Launch/RunDirectory.h"
 #include "runtime/base/Descriptor.h"
 #include "runtime/base/HostShare.h"
+#include "runtime/checkpoint/Store.h"
 #include "runtime/io/File.h"
+#include "tools/lib/Launch/RunResult.h"
 #include <fcntl.h>
 #include <filesystem>
 #include <fstream>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <tuple>
 
 namespace partita::launch {
 
@@ -32,19 +35,45 @@ static bool canHoldRun(const std::string &folder) {
   return isFit;
 }
 
+/// A run reserves some names in its directory. Before it takes one that it has
+/// never used, such as ".", no file there may have such a name.
+static void refuseToReplace(const std::string &name) {
+  std::string checkpoints = joinPath(name, run_files::kCheckpoints);
+  if (isRunDirectory(name) ||
+      stepOfWeights(joinPath(name, run_files::kWeights)) ||
+      (isFolder(checkpoints) && !listCheckpoints(checkpoints).empty()))
+    return;
+  for (const char *file :
+       {"program/train", "program/train.src", run_files::kMetrics,
+        run_files::kStatus, run_files::kReport, run_files::kOnnx})
+    if (std::string path = joinPath(name, file);
+        fileExists(path) && !isDevice(path))
+      throw Error("the run would replace '" + path +
+                  "', and no run has used that directory; move the file away, "
+                  "or give another --run-dir");
+}
+
 RunDirectory::RunDirectory(const std::string &name) {
+  refuseToReplace(name);
+  bool wasUsed = fileExists(lockOf(name));
   makeFolder(name + "/.partita");
   root = std::filesystem::canonical(name);
   held = std::make_unique<FileLock>(
       lockOf(root), "another run is using '" + name +
                         "'; stop it, or give this one its own --run-dir");
   std::ofstream(lockOf(root)) << hostName() << ' ' << getpid() << ' ' << lock();
+  followed.emplace(root);
+  own = DirectoryIdentity::establish(root, wasUsed);
 }
 
 // A command that is refused must leave the run as it has found it.
-RunDirectory::~RunDirectory() {
-  std::error_code ignored;
-  std::filesystem::resize_file(lockOf(root), 0, ignored);
+RunDirectory::~RunDirectory() { std::ignore = ftruncate(lock(), 0); }
+
+void RunDirectory::requireInPlace() const {
+  if (hasMoved())
+    throw Error("the run directory was renamed while it was in use, so the run "
+                "has stopped; continue it with --run-dir '" +
+                followed->get() + "'");
 }
 
 void RunDirectory::requireFitness() const {
@@ -79,12 +108,6 @@ std::string absolutePath(const std::string &path) {
     return std::filesystem::canonical(full);
   return std::filesystem::weakly_canonical(full.parent_path()) /
          full.filename();
-}
-
-bool isDevice(const std::string &path) {
-  std::error_code missing;
-  return std::filesystem::is_other(path, missing) ||
-         std::filesystem::path(path).parent_path() == "/dev";
 }
 
 } // namespace partita::launch

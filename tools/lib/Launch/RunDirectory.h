@@ -14,6 +14,7 @@
 //    earlier/N, and no run replaces another's best weights (RunStart).
 // 4. Its result is the best step under --keep-best, and else the newest
 //    (findResult). What is exported from that names its step.
+// 5. It can be renamed, and a copy of it is another run (DirectoryIdentity).
 //
 // The program adds that a finished run refuses changes, and that a resumed one
 // names the options that it keeps; see runtime/train/Resumption.h.
@@ -24,6 +25,8 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_RUNDIRECTORY_H
 
 #include "runtime/io/FileLock.h"
+#include "runtime/io/FollowedPath.h"
+#include "tools/lib/Launch/DirectoryIdentity.h"
 #include <memory>
 #include <optional>
 #include <sys/types.h>
@@ -48,11 +51,19 @@ inline constexpr char kConfigHeading[] =
 /// The directory of a run, locked for as long as its launcher or job lives.
 class RunDirectory {
 public:
-  /// Creates and locks it. Throws `Error` if another run holds the lock.
+  /// Creates and locks it. Throws `Error` if another run holds the lock, or if
+  /// the run's outputs would replace files of the user.
   explicit RunDirectory(const std::string &name);
   ~RunDirectory();
   /// Throws `Error` for a mounted bucket that cannot hold a run.
   void requireFitness() const;
+
+  /// A job must stop if the directory is renamed under it, since the paths of
+  /// its outputs then lead elsewhere. The second function throws `Error`.
+  bool hasMoved() const { return followed->hasMoved(); }
+  void requireInPlace() const;
+
+  const DirectoryIdentity &identity() const { return own; }
 
   /// Absolute.
   const std::string &path() const { return root; }
@@ -80,6 +91,8 @@ public:
 private:
   std::string root;
   std::unique_ptr<FileLock> held;
+  std::optional<FollowedPath> followed;
+  DirectoryIdentity own;
 };
 
 struct LockHolder {
@@ -94,9 +107,6 @@ std::optional<LockHolder> findLockHolder(const std::string &run);
 /// `path` from the root, without a final slash. Its last name stays, even if it
 /// is a link, because readers go by the extension.
 std::string absolutePath(const std::string &path);
-
-/// Whether an output, such as /dev/stdout, cannot be replaced or read back.
-bool isDevice(const std::string &path);
 
 } // namespace partita::launch
 

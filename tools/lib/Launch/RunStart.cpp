@@ -15,7 +15,6 @@
 #include "llvm/ADT/StringExtras.h"
 #include <fstream>
 #include <map>
-#include <random>
 
 namespace partita::launch {
 
@@ -42,6 +41,12 @@ static std::string quoted(const fs::path &path) {
 RunStart::RunStart(const RunDirectory &run, const Flags &flags)
     : run(run), flags(flags),
       hasEarlierStart(fileExists(run.pathOf(run_files::kConfig))) {
+  for (const char *flag : {"--checkpoint", "--keep-best"})
+    if (std::optional<OutsideFolder> folder = findOutside(flag))
+      folder->refuseIfOriginals(flag);
+  // The program would find another writer too, but only after it is compiled.
+  if (Path checkpoints = pathOf("--checkpoint"); isFolder(checkpoints))
+    leaseCheckpoints(checkpoints);
   fs::remove_all(scratch());
   // The launcher reads this file before it replaces it, so it stays.
   if (Path machine = run.pathOf(run_files::kMachine);
@@ -50,7 +55,8 @@ RunStart::RunStart(const RunDirectory &run, const Flags &flags)
 }
 
 RunStart::~RunStart() {
-  if (accepted)
+  // After a rename, the paths may lead into another run.
+  if (accepted || run.hasMoved())
     return;
   for (const auto &[file, text] : restored)
     std::ofstream(file) << text;
@@ -85,7 +91,7 @@ void RunStart::accept() {
 
 fs::path RunStart::pathOf(const char *flag) const {
   std::optional<std::string> given = flags.find(flag);
-  return given && !isDevice(*given) ? absolutePath(*given) : "";
+  return given && !isDevice(*given) ? absolutePath(followLinks(*given)) : "";
 }
 
 std::string RunStart::progress() const {
@@ -134,6 +140,7 @@ std::vector<fs::path> RunStart::listWork() const {
 std::string RunStart::archive(bool takesOutside) {
   Path earlier = firstFree(run.pathOf(run_files::kEarlier) + "/");
   std::map<Path, Path> beside;
+  std::unique_ptr<FolderLease> lease = leaseCheckpoints(pathOf("--checkpoint"));
   for (const Path &path : listWork()) {
     if (run.contains(path)) {
       move(path, earlier / path.lexically_relative(run.path()));
@@ -155,35 +162,55 @@ std::string RunStart::archive(bool takesOutside) {
              : "the earlier run is kept in " + llvm::join(places, ", ");
 }
 
+std::optional<OutsideFolder> RunStart::findOutside(const char *flag) const {
+  Path folder = pathOf(flag);
+  if (folder.empty() || run.contains(folder) || folder == run.path())
+    return std::nullopt;
+  return OutsideFolder(run, folder);
+}
+
+void RunStart::markAsOwn(const OutsideFolder &folder) {
+  std::string before = textOf(folder.markFile());
+  if (before == folder.ownMark())
+    return;
+  // An empty mark is as good as none, should the start be taken back.
+  restored.emplace_back(folder.markFile(), before);
+  writeFile(folder.markFile(), folder.ownMark());
+}
+
+std::string RunStart::claimCheckpoints() {
+  std::optional<OutsideFolder> folder = findOutside("--checkpoint");
+  if (!folder)
+    return "";
+  markAsOwn(*folder);
+  // A new pod has a new run directory, and must go on all the same.
+  if (folder->isOwn() || folder->isUnmarked() ||
+      listCheckpoints(pathOf("--checkpoint")).empty())
+    return "";
+  return "this run continues the checkpoints of " + folder->owner() + " in " +
+         quoted(pathOf("--checkpoint"));
+}
+
 std::string RunStart::claimBest() {
+  std::optional<OutsideFolder> folder = findOutside("--keep-best");
+  if (!folder)
+    return "";
   Path best = pathOf("--keep-best");
-  if (best.empty() || run.contains(best))
-    return "";
-  Path idFile = Path(run.path()) / run_files::kPrivate / "id",
-       mark = best / ".run";
-  if (!fs::exists(idFile)) {
-    std::random_device entropy;
-    writeFile(idFile,
-              llvm::utohexstr(entropy()) + llvm::utohexstr(entropy()) + '\n');
-  }
-  std::string id = textOf(idFile), owner = textOf(mark), note;
-  if (owner == id)
-    return "";
-  // Earlier releases left no mark.
   bool isOwn =
-      owner.empty() && !listCheckpoints(pathOf("--checkpoint")).empty();
+      folder->isOwn() || (folder->isUnmarked() &&
+                          !listCheckpoints(pathOf("--checkpoint")).empty());
+  std::string note;
   if (!isOwn && fs::exists(best / kParametersFile)) {
     Path earlier = firstFree(best / "earlier-");
     move(best / kParametersFile, earlier / kParametersFile);
     note = "the best weights of another run are kept in " + quoted(earlier);
   }
-  // An empty mark is as good as none, should the start be taken back.
-  restored.emplace_back(mark, owner);
-  writeFile(mark, id);
+  markAsOwn(*folder);
   return note;
 }
 
 CommandLine::Words RunStart::makeRoom(bool restarts) {
+  run.requireInPlace();
   Path saved = pathOf("--save") / kParametersFile;
   bool hasOrphanedResult = run.contains(saved) && fs::exists(saved) &&
                            listCheckpoints(pathOf("--checkpoint")).empty();
@@ -191,6 +218,7 @@ CommandLine::Words RunStart::makeRoom(bool restarts) {
   if (restarts || hasOrphanedResult)
     notes.push_back(archive(/*takesOutside=*/restarts));
   notes.push_back(claimBest());
+  notes.push_back(claimCheckpoints());
   llvm::erase(notes, "");
   progressBefore = progress();
   return notes;
@@ -210,7 +238,9 @@ std::string RunStart::placeOf(const std::string &input) const {
 }
 
 void RunStart::setAsideProgram() {
-  move(run.pathOf(run_files::kProgram), scratch() / run_files::kProgram);
+  // The folder itself may be the user's, as with --run-dir ".".
+  for (const Path file : {run.program(), run.program() + ".src"})
+    move(file, scratch() / file.filename());
   if (Path status = pathOf("--status"); run.contains(status)) {
     move(status, scratch() / run_files::kStatus);
     // A run that was killed has none, and must not get that of a refused start.

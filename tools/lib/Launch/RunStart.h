@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_RUNSTART_H
 
 #include "tools/lib/Launch/Flags.h"
+#include "tools/lib/Launch/OutsideFolder.h"
 #include "tools/lib/Launch/RunDirectory.h"
 #include <filesystem>
 
@@ -19,7 +20,8 @@ namespace partita::launch {
 /// merely moved, and the destructor moves it back.
 class RunStart {
 public:
-  /// `flags` are the program's.
+  /// `flags` are the program's. Throws `Error` if they name a folder that
+  /// another run is using.
   RunStart(const RunDirectory &run, const Flags &flags);
   RunStart(const RunStart &) = delete;
   RunStart &operator=(const RunStart &) = delete;
@@ -52,7 +54,11 @@ private:
   void move(const Path &from, const Path &to);
   std::vector<Path> listWork() const;
   std::string archive(bool takesOutside);
+  /// Returns the folder of a flag if it lies outside the run directory.
+  std::optional<OutsideFolder> findOutside(const char *flag) const;
+  void markAsOwn(const OutsideFolder &folder);
   std::string claimBest();
+  std::string claimCheckpoints();
 
   const RunDirectory &run;
   const Flags &flags;

@@ -19,11 +19,16 @@ using llvm::StringRef;
 
 namespace {
 
+/// Users who share a --remote-dir must not load each other's libraries.
+const std::string kFindCache = R"sh(
+cache=${PWD%/*}/libraries
+[ ! -e "$cache" ] || [ -O "$cache" ] || cache=$cache-$(id -u)
+)sh";
+
 /// Reads lines "SUM NAME PATH", and links each NAME to a file with that
 /// checksum. For a file that is missing it prints the name, and how many bytes
 /// an interrupted copy has left. Files that no run has used for a month go.
 constexpr char kLinkFiles[] = R"sh(
-cache=${PWD%/*}/libraries
 mkdir -p "$cache" shipped && cd shipped &&
   mkdir -p bin etc glibc lib openmpi pmix prte share || exit
 is_sound() { [ -f "$1" ] && [ "$(sha256sum < "$1")" = "$sum  -" ]; }
@@ -37,14 +42,16 @@ while read -r sum name path; do
     echo "$name" $(stat -c %s "$cache/$sum.part" 2>/dev/null)
   fi
 done
-find "$cache" -type f -mtime +30 -delete 2>/dev/null
+sum=$(printf '[0-9a-f]%.0s' $(seq 64))
+find "$cache" -maxdepth 1 -type f \( -name "$sum" -o -name "$sum.part" \) \
+  -mtime +30 -delete 2>/dev/null
 echo linked
 )sh";
 
 /// Reads a line "SUM BYTES" and that many bytes, for one file after the other.
 /// It prints the checksums of the files that have arrived whole.
 constexpr char kReceiveFiles[] = R"sh(
-cd "${PWD%/*}/libraries" || exit
+cd "$cache" || exit
 while read -r sum bytes; do
   before=$(stat -c %s $sum.part 2>/dev/null || echo 0)
   head -c $bytes >> $sum.part || exit
@@ -117,7 +124,7 @@ private:
     std::string list;
     for (const auto &[name, file] : files)
       list += llvm::formatv("{0} {1} {2}\n", file.sha256, name, file.path);
-    Words missing = host.askLines(kLinkFiles, printing(list));
+    Words missing = host.askLines(kFindCache + kLinkFiles, printing(list));
     if (missing.empty() || missing.back() != "linked")
       throw Error("host " + host.name + " cannot keep libraries beside " +
                   host.directory + "; give another --remote-dir");
@@ -146,7 +153,8 @@ private:
                     (present > 0 ? ", which has " + formatBytes(present) +
                                        " from an interrupted copy"
                                  : ""));
-    return host.askLines(kReceiveFiles, sender).size() == sums.size();
+    return host.askLines(kFindCache + kReceiveFiles, sender).size() ==
+           sums.size();
   }
 
   /// Returns the start of a runner, which finds the programs that it knows.

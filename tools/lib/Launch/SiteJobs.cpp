@@ -106,13 +106,11 @@ std::optional<int> SiteJobs::supervise() {
   for (Site &site : sites) {
     if (site.exitCode || goesOn(site))
       continue;
-    // This lets the ranks save, but crashes an mpirun that is already aborting,
-    // as it is when a copy has taken its daemon with it.
-    bool isOfCopies = cluster.connectionTo(site.hosts.front()).isCopy;
-    if (isOfCopies)
-      site.job->signal(SIGUSR1);
-    else if (!site.ending)
+    // This lets the ranks save, but crashes an mpirun that is already aborting.
+    if (!site.ending)
       site.job->abort();
+    // The ranks of a copy that was killed may live on, and help to save.
+    bool isOfCopies = cluster.connectionTo(site.hosts.front()).isCopy;
     site.exitCode =
         site.job->waitAtMost(isOfCopies ? timeout : 5, [this] { poll(); });
     firstEnd = firstEnd.value_or(Clock::now());

@@ -12,17 +12,22 @@
 
 namespace partita::launch {
 
-/// Asks for a master without connecting, and returns the answer.
-static std::string askForMaster(Words ssh, const std::string &host) {
+/// Returns true if ssh succeeds with options under which it does not connect.
+static bool succeedsWith(Words ssh, const Words &options,
+                         const std::string &host) {
   constexpr double kMostSeconds = 10;
-  if (llvm::none_of(ssh, [](const std::string &word) {
-        return std::filesystem::path(word).filename() == "ssh";
-      }))
-    return "";
-  llvm::append_values(ssh, "-O", "check", host);
-  Process check(ssh, {/*captures=*/true});
-  check.waitAtMost(kMostSeconds, [] {});
-  return check.output;
+  llvm::append_range(ssh, options);
+  ssh.push_back(host);
+  return Process(ssh, {/*captures=*/true}).waitAtMost(kMostSeconds, [] {}) == 0;
+}
+
+static bool isOpenSsh(const Words &ssh, const std::string &host) {
+  // -G prints the settings for a host, which only OpenSSH can do.
+  return llvm::any_of(ssh,
+                      [](const std::string &word) {
+                        return std::filesystem::path(word).filename() == "ssh";
+                      }) &&
+         succeedsWith(ssh, {"-G"}, host);
 }
 
 SshMaster::SshMaster(const std::string &ssh, std::string host)
@@ -30,30 +35,19 @@ SshMaster::SshMaster(const std::string &ssh, std::string host)
   llvm::SmallVector<llvm::StringRef> parts;
   llvm::SplitString(ssh, parts);
   words = Words(parts.begin(), parts.end());
-  // Only OpenSSH gives these answers.
-  std::string answer = askForMaster(words, this->host);
-  llvm::StringRef said = answer;
-  bool lacksMaster =
-      said.contains("No ControlPath") || said.contains("Control socket");
-  // Like scp, this ignores what the config has for interactive logins.
-  if (lacksMaster || said.contains("Master running"))
-    llvm::append_values(words, "-oRequestTTY=no", "-oClearAllForwardings=yes",
-                        "-oPermitLocalCommand=no", "-oRemoteCommand=none");
-  // The path of a socket must be short, which one in TMPDIR may not be.
-  char pattern[] = "/tmp/partita-XXXXXX";
-  if (lacksMaster && mkdtemp(pattern))
-    folder = pattern;
-}
-
-SshMaster::~SshMaster() {
-  master.reset();
-  std::error_code ignored;
-  if (!folder.empty())
-    std::filesystem::remove_all(folder, ignored);
+  if (!isOpenSsh(words, this->host))
+    return;
+  if (!succeedsWith(words, {"-O", "check"}, this->host))
+    folder.emplace();
+  // Like scp, this ignores what the config has for interactive logins. -a and
+  // -x also undo an -A or -X of --ssh, so the host gets no agent or display.
+  llvm::append_values(words, "-a", "-x", "-oRequestTTY=no",
+                      "-oClearAllForwardings=yes", "-oPermitLocalCommand=no",
+                      "-oRemoteCommand=none");
 }
 
 void SshMaster::connect() {
-  if (folder.empty())
+  if (!folder)
     return;
   master.reset();
   unlink(socket().c_str());
@@ -75,7 +69,7 @@ std::optional<std::string> SshMaster::failure() {
 
 Words SshMaster::command(bool isShared) const {
   Words all = words;
-  if (isShared && !folder.empty())
+  if (isShared && folder)
     llvm::append_values(all, "-S", socket(), "-oControlMaster=no");
   return all;
 }

@@ -15,16 +15,14 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_SSHMASTER_H
 
 #include "tools/lib/Launch/Process.h"
+#include "tools/lib/Launch/SocketFolder.h"
 
 namespace partita::launch {
 
-/// Does nothing if `ssh` is not OpenSSH, or if the user has a master of their
-/// own.
+/// Starts no master if `ssh` is not OpenSSH, or if the user has their own.
 class SshMaster {
 public:
   SshMaster(const std::string &ssh, std::string host);
-  SshMaster(const SshMaster &) = delete;
-  ~SshMaster();
 
   /// Begins a new connection, which ends the commands on the last one.
   void connect();
@@ -36,11 +34,12 @@ public:
   Words command(bool isShared = true) const;
 
 private:
-  std::string socket() const { return folder + "/ssh"; }
+  std::string socket() const { return folder ? folder->path() + "/ssh" : ""; }
 
   Words words;
-  /// Only this user may enter the folder. It is "" if nothing is shared.
-  std::string host, folder;
+  std::string host;
+  /// This is absent if nothing is shared.
+  std::optional<SocketFolder> folder;
   std::optional<Process> master;
 };
 

@@ -165,8 +165,13 @@ void Staging::copyWeights(Connection &host, const HostSlots &slots) const {
 }
 
 void Staging::linkSiteState(Connection &host, const Flags &current) const {
-  if (!host.isLocal || current.find("--site-dir") != kRemoteSites)
+  if (current.find("--site-dir") != kRemoteSites)
     return;
+  if (!host.isLocal) {
+    if (!directory.identity().original.id.empty() && !training.beginsAnew)
+      host.run(host.folder.inheritingSites());
+    return;
+  }
   std::string own =
       joinPath(current.find("--checkpoint").value_or(""), kRemoteSites);
   makeFolder(own);

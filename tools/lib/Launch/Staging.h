@@ -26,6 +26,7 @@ public:
   void copyInputs(Connection &host, const Flags &current);
   void copyWeights(Connection &host, const HostSlots &slots) const;
   /// Lets a replica on this machine keep its state beside the checkpoints.
+  /// On another host, the copy of a run starts from the state of its original.
   void linkSiteState(Connection &host, const Flags &current) const;
   /// Points the inputs among `given` to their copies, where a host has one.
   void useCopies(Flags &given) const;

@@ -338,7 +338,7 @@ Ending Supervisor::launch(const Placement &placement,
              std::to_string(std::ldexp(std::max(compileSeconds, kLeastSeconds),
                                        rebalancings))});
   }
-  fs::remove(pathOf("--status"));
+  fs::remove(followLinks(pathOf("--status")));
   return launcher->run(hosts, compiled, all);
 }
 

@@ -18,10 +18,18 @@ from typing import IO, Any
 from .. import copies, driver
 
 _PAUSED = 3
+# Each of these asks a run to save and end, and so does SIGINT.
+STOP_SIGNALS = (
+    signal.SIGTERM,
+    signal.SIGHUP,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+    signal.SIGXCPU,
+)
 
 
 class Terminated(SystemExit):
-    """The script has got SIGTERM, and the run has saved what it could."""
+    """The script has got a stop signal, and the run has saved what it could."""
 
     def __init__(self) -> None:
         super().__init__(128 + signal.SIGTERM)
@@ -43,9 +51,9 @@ def _lines_of(
 
 
 @contextlib.contextmanager
-def _passing_on_sigterm(process: subprocess.Popen[str]) -> Iterator[None]:
-    """Raises Terminated after the block, if the signal has come."""
-    before, received = signal.getsignal(signal.SIGTERM), []
+def _passing_on_signals(process: subprocess.Popen[str]) -> Iterator[None]:
+    """Raises Terminated after the block, if a stop signal has come."""
+    received = []
 
     def handle(number: int, _frame: object) -> None:
         received.append(number)
@@ -53,14 +61,15 @@ def _passing_on_sigterm(process: subprocess.Popen[str]) -> Iterator[None]:
 
     # Only the main thread may handle signals.
     is_main = threading.current_thread() is threading.main_thread()
-    if not is_main or before in (None, signal.SIG_IGN):
+    with contextlib.ExitStack() as undo:
+        for each in STOP_SIGNALS if is_main else ():
+            before = signal.getsignal(each)
+            # A script may use the other signals for purposes of its own.
+            is_taken = each != signal.SIGTERM and before != signal.SIG_DFL
+            if not is_taken and before not in (None, signal.SIG_IGN):
+                signal.signal(each, handle)
+                undo.callback(signal.signal, each, before)
         yield
-        return
-    signal.signal(signal.SIGTERM, handle)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, before)
     if received:
         raise Terminated
 
@@ -109,7 +118,7 @@ def run_training(
             start_new_session=True,
             preexec_fn=copies.stopping_with_parent(),
         ) as process,
-        _passing_on_sigterm(process),
+        _passing_on_signals(process),
     ):
         assert process.stdin and process.stdout
         process.stdin.write(driver.config_text(options))

@@ -25,8 +25,8 @@ _GRACE_SECONDS = 2
 
 def _ignore_signals() -> None:
     """Lets the program end its step and save when a whole job is signalled."""
-    for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2"):
-        signal.signal(getattr(signal, name), signal.SIG_IGN)
+    for name in ("INT", "TERM", "HUP", "USR1", "USR2", "XCPU"):
+        signal.signal(getattr(signal, f"SIG{name}"), signal.SIG_IGN)
 
 
 def _serve(request: dict[str, Any]) -> None:

@@ -1,0 +1,252 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""usage: ownership.py CASE...
+
+Runs beside their copies, and beside the user's files. The host "far" is this
+machine behind a login that only runs the command.
+"""
+
+import json
+import os
+import shutil
+import signal
+import stat
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import onnx
+import runs
+from runs import FOREVER, Job, checkpoint, metric, train
+
+OFTEN = [*FOREVER, "--checkpoint-every", 50]
+
+
+def far():
+    login = runs.write_script(
+        "login",
+        f"""shift
+        case $* in *--sender*) [ ! -e "{Path.cwd()}/hold" ] || exec sleep 99;; esac
+        exec sh -c "$*" """,
+    )
+    return [
+        "--hosts",
+        "far",
+        "--ssh",
+        login,
+        "--remote-dir",
+        Path.cwd() / "far",
+    ]
+
+
+def partita(*words, code=0):
+    done = subprocess.run(
+        ["partita", *map(str, words)], capture_output=True, text=True
+    )
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+def advances(job, run):
+    before = checkpoint(run)
+    job.until(lambda: checkpoint(run) > before)
+
+
+def stop(job, run):
+    job.process.terminate()
+    said = job.ends(143)
+    assert metric("step", run) == list(range(1, checkpoint(run) + 1)), said
+    return said
+
+
+def owners():
+    """Returns the run directories that the folders on the host name."""
+    marks = (each.read_text() for each in Path("far").glob("*/.owner"))
+    return sorted(Path(mark.splitlines()[1]).name for mark in marks)
+
+
+def renamed_and_copied():
+    """The old name, a copy and the renamed run train on one host together."""
+    os.environ["PARTITA_JOB_KEY"] = "the-secret"
+    with Job(*far(), *OFTEN, run="model") as job:
+        advances(job, "model")
+        stop(job, "model")
+    shutil.copytree("model", "copy", symlinks=True)
+    os.rename("model", "old")
+    with Job(*far(), *OFTEN, run="old") as old:
+        advances(old, "old")
+        for run in "model", "copy":
+            with Job(*far(), *OFTEN, run=run) as job:
+                advances(job, run)
+                assert "earlier job" not in stop(job, run)
+        advances(old, "old")
+        assert "restart" not in stop(old, "old")
+    assert owners() == ["copy", "model", "old"]
+    for folder in Path("far").glob("*-far"):
+        assert stat.S_IMODE(folder.stat().st_mode) == 0o700
+        assert "the-secret" not in (folder / "start").read_text()
+    shutil.rmtree("far")
+
+
+def foreign_record():
+    flags = *far(), "--steps"
+    train(*flags, 2, run="foreign")
+    os.mkdir("thesis")
+    for name in "run", "pids":
+        Path("thesis", name).write_text("years of work")
+    record = Path("foreign/.partita/job.json")
+    for steps, is_open in (4, False), (6, True):
+        changes = {"hosts": {"far": os.path.abspath("thesis")}, "open": is_open}
+        record.write_text(json.dumps(json.loads(record.read_text()) | changes))
+        train(*flags, steps, run="foreign")
+        assert sorted(os.listdir("thesis")) == ["pids", "run"]
+
+
+def abandon(run):
+    """Leaves steps 3 and 4 of a run only on its host."""
+    train(*far(), "--steps", 2, run=run)
+    Path("hold").touch()
+    with Job(*far(), "--steps", 4, run=run) as job:
+        job.until(lambda: [*Path("far").glob("*/outputs/status/status.json")])
+    os.remove("hold")
+    assert checkpoint(run) == 2
+
+
+def job_of_a_copy():
+    abandon("first")
+    shutil.copytree("first", "second", symlinks=True)
+    assert "is a copy of" in partita("stop", "second")
+    assert checkpoint("second") == 2
+    # To the copy, this looks like a move to another disk. Both get the steps.
+    os.rename("first", "renamed")
+    for run in "second", "renamed":
+        assert "after step 4" in partita("stop", run)
+    assert checkpoint("second") == checkpoint("renamed") == 4
+    shutil.rmtree("far")
+
+
+def renamed_while_training():
+    for where in [], ["--hosts", "localhost:2"], far():
+        with Job(*where, *OFTEN, run="live") as job:
+            advances(job, "live")
+            os.rename("live", "moved")
+            job.ends(1, f"--run-dir '{Path.cwd()}/moved'")
+        assert not Path("live").exists()
+        partita("stop", "moved")
+        assert checkpoint("moved") == metric("step", "moved")[-1]
+        shutil.rmtree("moved")
+
+
+def outside_checkpoints():
+    def flags(project):
+        return "--checkpoint", f"{project}/saved", "--steps"
+
+    train(*flags("one"), 2, run="one/run")
+    shutil.copytree("one", "two", symlinks=True)
+    for more in [], ["--restart"]:
+        refusal = "of which this one is a copy"
+        train(*flags("one"), 4, *more, run="two/run", code=1, saying=refusal)
+    assert "continues" not in train(*flags("two"), 4, run="two/run")
+    train(*flags("one"), 6, run="pod", saying="continues the checkpoints of")
+    with Job(*flags("one"), 10**9, run="pod") as job:
+        job.until(lambda: "resumed" in job.said() or metric("step", "pod")[9:])
+        refusal = "another run writes checkpoints"
+        train(
+            *flags("one"), 8, "--restart", run="third", code=1, saying=refusal
+        )
+        job.process.terminate()
+        job.ends(143)
+    assert not list(Path("one/saved").glob("earlier*"))
+
+
+def users_directory():
+    os.makedirs("mine/program")
+    for name in "program/notes", "report.html":
+        Path("mine", name).write_text("mine")
+    for _ in range(2):
+        train(run="mine", code=1, saying="would replace 'mine/report.html'")
+    os.remove("mine/report.html")
+    for steps in 1, 2:
+        train("--steps", steps, run="mine")
+    assert Path("mine/program/notes").read_text() == "mine"
+
+
+def devices_pipes_and_links():
+    os.makedirs("disk")
+    os.symlink("/dev/null", "null")
+    for run, where in ("here", []), ("there", far()):
+        os.mkfifo(f"{run}.pipe")
+        linked = {"-o": "onnx", "--metrics": "jsonl", "--status": "status"}
+        flags = ["--trace", f"{run}.pipe", "--html", "null"]
+        for flag, ending in linked.items():
+            os.symlink(f"disk/{run}.{ending}", f"{run}.{ending}")
+            flags += [flag, f"{run}.{ending}"]
+        with (
+            open(f"{run}.trace", "w") as trace,
+            subprocess.Popen(["cat", f"{run}.pipe"], stdout=trace),
+        ):
+            train(*where, *flags, "--steps", 12, run=run)
+        assert json.loads(Path(f"{run}.trace").read_text())["traceEvents"]
+        assert all(os.path.islink(f"{run}.{x}") for x in linked.values())
+        assert Path(f"{run}.pipe").is_fifo() and Path("null").is_char_device()
+        assert onnx.load(f"disk/{run}.onnx").graph.initializer
+        assert Path(f"disk/{run}.jsonl").read_text().count('"loss"') == 12
+        assert "finished" in Path(f"disk/{run}.status").read_text()
+
+
+def compiled_outputs():
+    os.symlink("/dev/null", "discard")
+    partita("compile", "net.onnx", "-o", "discard")
+    assert Path("discard").is_char_device() and not Path("discard.src").exists()
+    os.mkdir("programs")
+    os.symlink("programs/train", "link")
+    partita("compile", "net.onnx", "-o", "link")
+    subprocess.run(["./link", "--synthetic", "--steps=1"], check=True)
+    assert os.path.islink("link")
+
+    emit = "compile", "net.onnx", "--emit", "source", "-o"
+    Path("programs/train.src/notes").write_text("mine")
+    partita(*emit, "programs/train.src")
+    assert Path("programs/train.src/notes").read_text() == "mine"
+    os.mkdir("project")
+    Path("project/train.cpp").write_text("mine")
+    assert "holds no emitted program" in partita(*emit, "project", code=1)
+    assert "the model itself" in partita(*emit, "net.onnx", code=2)
+
+
+def signal_to_all_processes():
+    """A scheduler signals the launcher, mpirun and the ranks alike."""
+    for where in [], ["--processes", "on"], ["--hosts", "localhost:2"]:
+        for name in "INT", "TERM", "HUP", "USR1", "USR2", "XCPU":
+            number = signal.Signals[f"SIG{name}"]
+            os.environ["JOB_OF_TEST"] = job_name = f"{os.getpid()}-{name}"
+            flags = *where, *FOREVER, "--ranks", 2, "--snapshots", "off"
+            with Job(*flags, run="signalled") as job:
+                steps = Path("signalled/metrics.jsonl")
+                job.until(lambda f=steps: f.exists() and f.stat().st_size > 0)
+                # A save that takes longer than mpirun would wait.
+                slow = runs.ranks()[0]
+                os.kill(slow, signal.SIGSTOP)
+                runs.signal_all(f"JOB_OF_TEST={job_name}", number)
+                time.sleep(2.5 if where else 0.1)
+                os.kill(slow, signal.SIGCONT)
+                said = job.ends(128 + number)
+            reached = metric("step", "signalled")[-1]
+            assert checkpoint("signalled") == reached, (where, name, said)
+            shutil.rmtree("signalled")
+
+
+def killed_rank_is_named():
+    for where, host in ([], "this host"), (far(), "host far"):
+        for number, cause in (9, "was killed by SIGKILL"), (4, "met an instr"):
+            with Job(*where, *OFTEN, "--max-restarts", 0, run="killed") as job:
+                advances(job, "killed")
+                job.until(lambda: "samples per step" in job.said())
+                os.kill(runs.ranks()[0], number)
+                job.ends(1, f"a rank on {host} {cause}")
+            shutil.rmtree("killed")
+
+
+if __name__ == "__main__":
+    runs.main(globals(), sys.argv[1:])

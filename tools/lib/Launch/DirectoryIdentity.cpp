@@ -1,0 +1,131 @@
+//===- DirectoryIdentity.cpp - Tells a run from its copies ----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/DirectoryIdentity.h"
+#include "runtime/base/HostShare.h"
+#include "runtime/io/File.h"
+#include "runtime/io/Json.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/xxhash.h"
+#include <fcntl.h>
+#include <nlohmann/json.hpp>
+#include <random>
+#include <sys/stat.h>
+
+namespace partita::launch {
+
+namespace {
+
+using Owner = DirectoryIdentity::Owner;
+
+/// These two numbers outlast a rename, but not a copy. Not every file system
+/// tells the second, which is 0 then.
+struct InodeStamp {
+  int64_t inode = 0, birth = 0;
+
+  static InodeStamp of(const std::string &run) {
+    struct statx status = {};
+    statx(AT_FDCWD, (run + "/.partita").c_str(), 0, STATX_INO | STATX_BTIME,
+          &status);
+    constexpr int64_t kNanoseconds = 1'000'000'000;
+    return {int64_t(status.stx_ino & INT64_MAX),
+            status.stx_mask & STATX_BTIME
+                ? status.stx_btime.tv_sec * kNanoseconds +
+                      status.stx_btime.tv_nsec
+                : 0};
+  }
+
+  bool isRecordedIn(const Json &identity) const {
+    int64_t born = integerOf(memberOf(identity, "birth")).value_or(0);
+    return integerOf(memberOf(identity, "inode")) == inode &&
+           (born == 0 || birth == 0 || born == birth);
+  }
+};
+
+std::string identityFileOf(const std::string &run) {
+  return run + "/.partita/identity.json";
+}
+
+/// Returns null for a file that is missing or damaged.
+Json readIdentityOf(const std::string &run) {
+  Json json;
+  std::string file = identityFileOf(run);
+  return access(file.c_str(), R_OK) != 0 ||
+                 parseJson(MappedFile(file).text(), json)
+             ? Json()
+             : json;
+}
+
+/// An id becomes part of a path, so nothing but its digits is accepted.
+std::string hexadecimalOrEmpty(llvm::StringRef text) {
+  return llvm::all_of(text, llvm::isHexDigit) ? text.str() : "";
+}
+
+Owner readOwner(const Json &json) {
+  return {hexadecimalOrEmpty(stringOrEmpty(memberOf(json, "id"))),
+          stringOrEmpty(memberOf(json, "host")),
+          stringOrEmpty(memberOf(json, "path"))};
+}
+
+Json jsonOfOwner(const Owner &owner) {
+  return {{"id", owner.id}, {"host", owner.host}, {"path", owner.path}};
+}
+
+std::string drawId() {
+  std::random_device entropy;
+  return llvm::formatv("{0:x-8}{1:x-8}", entropy(), entropy());
+}
+
+} // namespace
+
+DirectoryIdentity DirectoryIdentity::establish(const std::string &run,
+                                               bool isFromRelease) {
+  const Json stored = readIdentityOf(run);
+  InodeStamp stamp = InodeStamp::of(run);
+  DirectoryIdentity identity{
+      readOwner(stored), readOwner(memberOf(stored, "original")),
+      hexadecimalOrEmpty(stringOrEmpty(memberOf(stored, "unmarked_stem")))};
+  if (identity.self.id.empty() && isFromRelease) {
+    identity.unmarkedStem =
+        llvm::utohexstr(llvm::xxh3_64bits(hostName() + run));
+    // Those releases marked only the directory of --keep-best, with this id.
+    if (std::string file = run + "/.partita/id"; fileExists(file))
+      identity.original = {
+          hexadecimalOrEmpty(llvm::StringRef(MappedFile(file).text()).trim()),
+          hostName(), run};
+  } else if (!identity.self.id.empty() && !stamp.isRecordedIn(stored)) {
+    identity.original = std::exchange(identity.self, {});
+    if (identity.findOriginal() != Original::gone)
+      identity.unmarkedStem.clear();
+  }
+  identity.self = {identity.self.id.empty() ? drawId() : identity.self.id,
+                   hostName(), run};
+
+  Json json = jsonOfOwner(identity.self);
+  json["inode"] = stamp.inode;
+  json["birth"] = stamp.birth;
+  if (!identity.original.id.empty())
+    json["original"] = jsonOfOwner(identity.original);
+  if (!identity.unmarkedStem.empty())
+    json["unmarked_stem"] = identity.unmarkedStem;
+  if (json != stored)
+    writeFile(identityFileOf(run), dumpJson(json) + '\n');
+  return identity;
+}
+
+DirectoryIdentity::Original DirectoryIdentity::findOriginal() const {
+  if (original.id.empty())
+    return Original::none;
+  Json there = readIdentityOf(original.path);
+  if (readOwner(there).id == original.id &&
+      InodeStamp::of(original.path).isRecordedIn(there))
+    return Original::present;
+  return original.host == hostName() ? Original::gone : Original::unknown;
+}
+
+} // namespace partita::launch
