@@ -19,8 +19,10 @@ srun --cpus-per-task="${SLURM_CPUS_PER_TASK:-1}" \
   partita-torch train --config chats.yaml "$@"
 code=$?
 
+# The id of an array's last task is also that of the whole array.
+task=${SLURM_ARRAY_JOB_ID:+${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID}
 # Only the run was warned, of the time limit or in a grace time, and has saved.
-if [ $ending = no ] && [ $code = 143 ]; then
-  scontrol requeue "$SLURM_JOB_ID"
-fi
+case $ending,$code in
+  no,138 | no,143) scontrol requeue "${task:-$SLURM_JOB_ID}" ;;
+esac
 exit $code

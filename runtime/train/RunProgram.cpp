@@ -218,7 +218,7 @@ int partita::runProgramOn(int argc, char **argv, const Entries &entries,
   std::string executable = argc > 0 ? argv[0] : program.name;
   executable = executable.substr(executable.find_last_of('/') + 1);
   std::optional<Launch> launch = detectLaunch();
-  bool speaks = !launch || launch->rank == 0;
+  bool speaks = !launch || launch->rank <= 0;
   Options options;
   Backend backend = targets;
   try {

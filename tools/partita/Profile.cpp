@@ -20,6 +20,7 @@
 #include "passes/Analysis/Cost/QueryShards.h"
 #include "runtime/base/HostShare.h"
 #include "runtime/base/Launch.h"
+#include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Launch/Survey.h"
 #include "tools/lib/Profile/ModelPasses.h"
@@ -267,6 +268,8 @@ constexpr char kMeasuredMark[] = "# Measured by partita profile.\n";
 
 /// Why the machine file should not be written there, or "".
 static std::string objectionTo(const std::string &path, bool overwrites) {
+  if (isDevice(path))
+    return "";
   StringRef directory = llvm::sys::path::parent_path(path);
   if (llvm::sys::fs::is_directory(path) ||
       access(directory.empty() ? "." : directory.str().c_str(), W_OK) != 0)
@@ -313,7 +316,7 @@ static Words describeGroups(const cost::Machine &machine,
 int ProfileCommand::profileRanks() {
   const std::string &input = operands.front();
   Launch started = detectLaunch().value_or(Launch());
-  bool isFirst = started.rank == 0;
+  bool isFirst = started.rank <= 0;
   if (!started.isJoinable)
     return isFirst ? fail(started.obstacle()) : kFailure;
   if (std::string objection = isFirst ? objectionTo(output, overwrites) : "";

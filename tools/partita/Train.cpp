@@ -291,6 +291,12 @@ int runTrain(const Words &words) {
         "this is copy {0} of {1} that {2} has started, and each would start a "
         "job on --hosts; leave that out, and the copies become one job",
         launch->rank, launch->size, launch->launcher));
+  if (int nodes = nodesOfBatchScript();
+      nodes > 1 && training.hosts.empty() && !copies::haveJoined())
+    training.warn(llvm::formatv(
+        "Slurm has given this job {0} nodes, and the run uses only this one; "
+        "start the command with srun",
+        nodes));
   if (launch)
     setenv(kCopiesVariable, "off", /*replace=*/1);
   forgetScheduler();

@@ -12,6 +12,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import numpy as np
@@ -154,6 +155,7 @@ def names_the_copy_at_fault():
             job.ends(1, "copy 1 of 3 did not reach TCP port")
         alone.ends(1, "did not find copy 0 on 10.77.0.4")
         pods.copy(1, [0, 1], "--hosts", "a").ends(2, "this is copy 1 of 2")
+        pods.copy(1, [0, 1], RANK="", PET_NNODES="1:2").ends(2, "torchrun")
         pods.copy(1, [0, 1], RANK=2).ends(2, "RANK: found 2")
         assert not RUN.exists()
         for job in pods.copies([0, 1], "--data", "missing"):
@@ -173,6 +175,105 @@ def lost_copy_ends_all():
                 1, "has ended or is cut off"
             )
             pods.await_idle(0, 1)
+
+
+def every_signal_saves():
+    """No rank has the whole state, and each process gets the signal."""
+    for name in "INT", "HUP", "USR1", "USR2", "XCPU":
+        with Pods() as pods:
+            jobs = pods.copies([0, 1], *FOREVER, "--snapshots", "shared")
+            jobs[0].until(lambda: "samples per step" in jobs[0].said())  # noqa: B023
+            pods.shape("200kbit")
+            for pid in pods.pids(0) + pods.pids(1):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.Signals[f"SIG{name}"])
+            for job in jobs:
+                assert "warning" not in job.ends(143), name
+            assert metric("step")[-1] == checkpoint(), name
+
+
+def frozen_node_ends_all():
+    """All processes of a node stand still, but its kernel answers."""
+    for frozen in 1, 0:
+        with Pods() as pods:
+            flags = *FOREVER, "--checkpoint-every", 20, "--host-timeout", 6
+            jobs = pods.copies([0, 1], *flags)
+            advances(jobs[0])
+            for pid in pods.pids(frozen):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGSTOP)
+            said = jobs[1 - frozen].ends(1, "its node is frozen")
+            assert "going on without" not in said, said
+
+
+def other_user_stays_out():
+    with Pods() as pods:
+        first = pods.copy(0, [0, 1], "--steps", 2, "--host-timeout", 120)
+        first.until(lambda: pods.ports(0))
+        # The other user keeps the right to read the build.
+        other = "setpriv", "--reuid=54321", "--ambient-caps=+dac_override"
+        variables = variables_of_example(1) | {"MASTER_ADDR": pods.address(0)}
+
+        def start(command, **streams):
+            words = *other, "--inh-caps=+dac_override", *command
+            return pods.enter(2, words, variables, **streams)
+
+        flags = *PLAIN, "--steps", 2, "--host-timeout", 2
+        Job(*flags, start=start).ends(1, "another user than 54321")
+        pods.copy(1, [0, 1], "--steps", 2).ends()
+        first.ends()
+        assert hosts_of_ranks() == ["bench-host1", "bench-host2"]
+
+
+def leftovers_take_no_place():
+    """Each copy of the last attempt is still waiting when the next begins."""
+    flags = "--steps", 2, "--host-timeout", 120
+    for rank, place in (0, 0), (1, 2):
+        with Pods() as pods:
+            left = pods.copy(rank, [0, place], *flags)
+            left.until(lambda: "waiting" in left.said())  # noqa: B023
+            # The copy that can join the leftover comes first.
+            early = pods.copy(1 - rank, [0, 1], *flags)
+            time.sleep(1)
+            late = pods.copy(rank, [0, 1], *flags)
+            left.ends(1, f"a later copy {rank} on")
+            early.ends()
+            late.ends()
+            assert hosts_of_ranks() == ["bench-host1", "bench-host2"]
+
+
+def one_node_listens_on_loopback():
+    with Pods() as pods:
+        local = {"MASTER_ADDR": "localhost"}
+        first = pods.copy(0, [0, 0], "--steps", 2, **local)
+        first.until(lambda: pods.ports(0))
+        listing = network.run("ip", "netns", "exec", pods.name(0), "ss", "-Hltn")
+        assert [x.split()[3][:10] for x in listing.splitlines()] == ["127.0.0.1:"]
+        pods.copy(1, [0, 0], "--steps", 2, **local).ends()
+        first.ends(0, "2 ranks as processes")
+
+
+def pytorchjob_without_tmp():
+    """The pods have nprocPerNode: 4, and can write only to a volume."""
+
+    def start(rank, command, **streams):
+        script = (
+            'mkdir -p "$TMPDIR" && mount --bind /tmp /tmp && '
+            'mount -o remount,ro,bind /tmp && exec "$@"'
+        )
+        variables = dict(RANK=rank, PET_NODE_RANK=rank, WORLD_SIZE=8, PET_NNODES=2)
+        variables |= dict(PET_NPROC_PER_NODE=4, TMPDIR=Path.cwd() / "volume")
+        variables |= dict(MASTER_ADDR=pods.address(0), MASTER_PORT=23456)
+        words = "sh", "-c", script, "sh", *command
+        return pods.enter(rank, words, variables, **streams)
+
+    with Pods() as pods:
+        for job in [
+            Job(*PLAIN, "--steps", 2, start=functools.partial(start, rank))
+            for rank in (0, 1)
+        ]:
+            job.ends()
+        assert hosts_of_ranks() == ["bench-host1", "bench-host2"]
 
 
 def takes_the_allotted_gpus():

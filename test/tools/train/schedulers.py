@@ -130,6 +130,41 @@ def example_is_requeued():
     runs.expect_same_training(RUN, "unbroken")
 
 
+def array_task_requeues_only_itself():
+    """The last task of an array has the id of the array."""
+    script = (EXAMPLES / "train.sbatch").read_text()
+    script, count = re.subn(
+        r"partita-torch train --config chats.yaml .*", "sh task.sh", script
+    )
+    assert count == 1
+    Path("array.sbatch").write_text(script)
+    Path("task.sh").write_text(
+        "echo $SLURM_ARRAY_TASK_ID >>starts\n"
+        "[ $SLURM_ARRAY_TASK_ID$SLURM_RESTART_COUNT != 2 ] || exit 143\n"
+    )
+    with Slurm() as slurm:
+        job = slurm.run("sbatch", "--parsable", "-N1", "-a1-2%1", "array.sbatch")
+        while "2" not in (Path("starts").read_text() if Path("starts").exists() else ""):
+            time.sleep(0.3)
+        slurm.release(f"{job}_2")
+        slurm.until(f"{job}_2", lambda: slurm.state(f"{job}_2") == "COMPLETED")
+        assert slurm.state(f"{job}_1") == "COMPLETED"
+    assert Path("starts").read_text().split() == ["1", "2", "2"]
+
+
+def first_task_on_last_node():
+    """Slurm sorts the list of nodes, but not the tasks of these two jobs."""
+    command = runs.command("--search", "off", "--steps", 2, "--restart")
+    with Slurm() as slurm:
+        first, second = (("-N1", "-w", node, *command) for node in NODES[::-1])
+        arbitrary = "-n2", "-m", "arbitrary", "-w", ",".join(NODES[::-1])
+        for words in (*first, ":", *second), (*arbitrary, *command):
+            slurm.run("srun", *words)
+            assert hosts_of_ranks() == [*NODES[::-1]]
+        said = slurm.run("salloc", "-N2", *command)
+        assert "2 nodes, and the run uses only this one" in said, said
+
+
 def first_job_is_requeued():
     """The README's job ends with the adapters of an unbroken one."""
     for name in "chats.yaml", "chats.jsonl":

@@ -21,6 +21,8 @@ Outcome takePart(const Request &request, Work &work) {
   if (launch.launcher == "mpirun")
     return {kUsage, "mpirun has started several copies of this command, which "
                     "starts its ranks itself; start it once, with --hosts"};
+  if (!launch.fault.empty())
+    return {kUsage, launch.obstacle()};
   if (launch.rank < 0 || launch.rank >= launch.size)
     return {kUsage, llvm::formatv("RANK: found {0}, expected a number from 0 "
                                   "and below the WORLD_SIZE of {1}",
@@ -51,10 +53,15 @@ static int64_t slotsOf(const std::string &name, const Allotment &host,
   return hasCopyForEachRank ? host.copies : host.gpus;
 }
 
+bool haveJoined() {
+  llvm::StringRef directory = std::getenv(kCopiesVariable);
+  return !directory.empty() && directory != "off";
+}
+
 std::string useJoinedHosts(launch::Training &training) {
-  std::string directory = llvm::StringRef(std::getenv(kCopiesVariable)).str();
-  if (directory.empty() || directory == "off")
+  if (!haveJoined())
     return "";
+  std::string directory = std::getenv(kCopiesVariable);
   if (!training.hosts.empty())
     return "the scheduler's copies are the hosts of this run; leave out "
            "--hosts";
@@ -78,9 +85,6 @@ std::string useJoinedHosts(launch::Training &training) {
   training.remote.areCopies = true;
   // The hosts of an allocation connect directly, which is faster than a relay.
   training.relays = false;
-  unsetenv(kKeyVariable);
-  setenv(launch::kRshVariable, launch::helperPath("partita-rsh").c_str(),
-         /*replace=*/1);
   return "";
 }
 

@@ -20,6 +20,7 @@
 #include "runtime/base/Launch.h"
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/Training.h"
+#include <chrono>
 
 namespace partita::copies {
 
@@ -29,6 +30,8 @@ struct Request {
   launch::Words options;
   /// A copy that has joined is lost after so many seconds of silence.
   double timeout;
+  std::chrono::steady_clock::time_point started =
+      std::chrono::steady_clock::now();
 
   /// Copies may start far apart, as when each node first pulls an image.
   double secondsToJoin() const { return 5 * timeout; }
@@ -54,6 +57,9 @@ struct Outcome {
 
 /// Joins the other copies, and returns when the leader's work has ended.
 Outcome takePart(const Request &request, Work &work);
+
+/// Returns true in the work of a leader, and in what that has started.
+bool haveJoined();
 
 /// Gives a training the hosts of the copies that have joined, if
 /// kCopiesVariable names any. Returns why it cannot use them, or "".

@@ -12,6 +12,7 @@
 #include "tools/lib/Copies/Session.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
 #include <filesystem>
 #include <fstream>
@@ -58,17 +59,50 @@ static std::string replaceCache() {
   std::error_code ignored;
   if (std::getenv("HOME") && llvm::sys::path::cache_directory(own))
     fs::create_directories(own.c_str(), ignored);
-  char pattern[] = "/tmp/partita-XXXXXX";
-  if (access(own.c_str(), W_OK) == 0 || !mkdtemp(pattern))
+  llvm::SmallString<128> fresh;
+  if (access(own.c_str(), W_OK) == 0 ||
+      llvm::sys::fs::createUniqueDirectory("partita", fresh))
     return "";
-  setenv("XDG_CACHE_HOME", pattern, /*replace=*/1);
-  return pattern;
+  setenv("XDG_CACHE_HOME", fresh.c_str(), /*replace=*/1);
+  return fresh.c_str();
+}
+
+/// Waits for the leader's next message, and passes a signal on to it. Returns
+/// nothing once the connection is broken.
+static std::optional<Message> awaitMessage(Peer &leader, const Request &request,
+                                           bool &hasAskedToStop) {
+  for (; !leader.isBroken(); reapChildren()) {
+    if (SignalWatch::pending() && !std::exchange(hasAskedToStop, true))
+      leader.send({"stop"});
+    if (std::optional<Message> message =
+            leader.converse(request.timeout, /*seconds=*/0.05)) {
+      message->resize(3);
+      return message;
+    }
+  }
+  return std::nullopt;
+}
+
+static Outcome outcomeOf(const Message &end) {
+  int code = kFailure;
+  llvm::to_integer(end[1], code);
+  return {code, end[2]};
 }
 
 Outcome follow(const Request &request) {
-  Peer leader = findLeader(request);
+  Peer leader{Descriptor()};
+  bool hasAskedToStop = false;
+  std::optional<Message> message;
+  // Until the job begins, a new leader may take the place of the first.
+  while (!message) {
+    leader = findLeader(request);
+    message = awaitMessage(leader, request, hasAskedToStop);
+  }
+  if (message->front() != "begin")
+    return outcomeOf(*message);
+  if (const std::string &allotment = (*message)[1]; !allotment.empty())
+    Allotment::parse(allotment).adopt();
   forgetScheduler();
-  unsetenv(kKeyVariable);
   setenv(kCopiesVariable, "off", /*replace=*/1);
   setenv(launch::kRshVariable, launch::helperPath("partita-rsh").c_str(),
          /*replace=*/1);
@@ -78,20 +112,13 @@ Outcome follow(const Request &request) {
     std::error_code ignored;
     fs::remove_all(cache, ignored);
   });
-  for (bool hasAsked = false; !leader.isBroken(); reapChildren()) {
-    if (SignalWatch::pending() && !std::exchange(hasAsked, true))
-      leader.send({"stop"});
-    Message message = leader.receive(/*seconds=*/0.05).value_or(Message{""});
-    message.resize(3);
-    if (message[0] == "allotment")
-      Allotment::parse(message[1]).adopt();
-    else if (message[0] == "session")
-      serveSession(leader.otherAddress(), message);
-    else if (int code = 0;
-             message[0] == "end" && llvm::to_integer(message[1], code))
-      return {code, message[2]};
+  while ((message = awaitMessage(leader, request, hasAskedToStop))) {
+    if (message->front() == "end")
+      return outcomeOf(*message);
+    serveSession(leader.otherAddress(), *message);
   }
-  return {kFailure, "copy 0 has ended or is cut off; started again, the job "
+  return {kFailure, "copy 0 has ended or is cut off, or its node is frozen; "
+                    "started again, the job "
                     "resumes from its last checkpoint"};
 }
 

@@ -12,8 +12,8 @@
 #include "tools/lib/Copies/Roles.h"
 #include "tools/lib/Copies/Session.h"
 #include "tools/lib/Launch/Connection.h"
+#include "tools/lib/Launch/SocketFolder.h"
 #include "llvm/Support/FormatVariadic.h"
-#include <cstring>
 #include <filesystem>
 #include <sys/resource.h>
 
@@ -33,13 +33,6 @@ struct Host {
 class Leader {
 public:
   explicit Leader(const Request &request) : request(request) {}
-  Leader(const Leader &) = delete;
-  ~Leader() {
-    std::error_code ignored;
-    if (!directory.empty())
-      fs::remove_all(directory, ignored);
-  }
-
   Outcome run(Work &work);
   /// Tells all followers how to end.
   void dismiss(const Outcome &outcome);
@@ -54,7 +47,12 @@ private:
 
   const Request &request;
   Followers followers;
-  std::string directory, loss;
+  /// This is found first, since asking the GPUs may take longer than a follower
+  /// waits for a sign of life.
+  const Allotment own = Allotment::ofThisCopy();
+  const launch::SocketFolder folder;
+  const std::string directory = folder.path();
+  std::string loss;
   /// A session names a host or the number of a copy; this gives the rank.
   std::map<std::string, int> targets;
 };
@@ -75,7 +73,7 @@ std::string nameOf(const Follower &follower, llvm::ArrayRef<Host> known) {
 }
 
 std::vector<Host> Leader::groupByHost() const {
-  std::vector<Host> hosts = {{hostName(), 0, Allotment::ofThisCopy()}};
+  std::vector<Host> hosts = {{hostName(), 0, own}};
   std::map<std::string, size_t> byAddress;
   for (const auto &[rank, follower] : followers) {
     std::string address = follower.peer.otherAddress();
@@ -92,22 +90,19 @@ std::vector<Host> Leader::groupByHost() const {
 }
 
 void Leader::publish(const std::vector<Host> &hosts) {
-  // The path of a socket must be short, and that of --ssh without spaces.
-  char pattern[] = "/tmp/partita-XXXXXX";
-  if (!mkdtemp(pattern))
-    throw Error(std::string("cannot create a directory in /tmp: ") +
-                std::strerror(errno));
-  directory = pattern;
   fs::create_symlink(launch::helperPath("partita-rsh"),
                      joinPath(directory, kLoginCommand));
   Message list;
+  std::map<int, std::string> allotments;
   for (const Host &host : hosts) {
     llvm::append_values(list, host.name, host.allotment.str());
     if (host.first == 0)
       continue;
     targets[host.name] = host.first;
-    followers.at(host.first).peer.send({"allotment", host.allotment.str()});
+    allotments[host.first] = host.allotment.str();
   }
+  for (auto &[rank, follower] : followers)
+    follower.peer.send({"begin", allotments[rank]});
   writeFile(joinPath(directory, kHostsFile), encode(list), /*syncs=*/false);
   for (int rank : llvm::make_first_range(followers))
     targets["#" + std::to_string(rank)] = rank;
@@ -125,11 +120,12 @@ void Leader::passOnSession(const Message &asked) {
 bool Leader::hearFollowers() {
   bool isToStop = false;
   for (auto &[rank, follower] : followers) {
-    isToStop |= follower.peer.receive().has_value();
+    isToStop |= follower.peer.converse(request.timeout).has_value();
     if (follower.peer.isBroken() && loss.empty())
-      loss = describeCopy(rank, follower.host) +
-             " has ended or is cut off, so the job stops; started again, it "
-             "resumes from its last checkpoint";
+      loss =
+          describeCopy(rank, follower.host) +
+          " has ended or is cut off, or its node is frozen, so the job stops; "
+          "started again, it resumes from its last checkpoint";
   }
   for (auto each = targets.begin(); each != targets.end();)
     if (followers.at(each->second).peer.isBroken()) {
@@ -158,10 +154,11 @@ Outcome Leader::run(Work &work) {
     if (std::optional<int> code = work.poll()) {
       if (!loss.empty() && *code != kSuccess)
         return {kFailure, loss};
-      if (*code >= 0)
-        return {*code};
-      // Work that has yet to handle signals is killed by them.
-      return {isStopping ? 128 + SIGTERM : kFailure};
+      // Work that has yet to handle signals is killed by them. Whichever signal
+      // a scheduler has sent, a job script sees the same code.
+      if ((isStopping || SignalWatch::pending()) && (*code < 0 || *code > 128))
+        return {128 + SIGTERM};
+      return {*code < 0 ? kFailure : *code};
     }
     if (std::optional<Gate::Arrival> asked = sessions.next())
       passOnSession(asked->message);
@@ -182,7 +179,8 @@ void Leader::dismiss(const Outcome &outcome) {
   // A scheduler may kill the others as soon as this copy ends.
   auto start = std::chrono::steady_clock::now();
   for (Follower &follower : llvm::make_second_range(followers))
-    while (follower.peer.receive(kSecondsToEnd - secondsSince(start)))
+    while (secondsSince(start) < kSecondsToEnd &&
+           follower.peer.receive(kSecondsToEnd - secondsSince(start)))
       ;
 }
 

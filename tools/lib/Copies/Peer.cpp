@@ -154,13 +154,24 @@ std::optional<Message> Peer::receive(double seconds) {
   return std::nullopt;
 }
 
-void Peer::limitSilence(double seconds) const {
-  constexpr double kLongest = 86400;
-  setOption(descriptor(), SOL_SOCKET, SO_KEEPALIVE, 1);
-  setOption(descriptor(), IPPROTO_TCP, TCP_KEEPIDLE, 1);
-  setOption(descriptor(), IPPROTO_TCP, TCP_KEEPINTVL, 1);
-  setOption(descriptor(), IPPROTO_TCP, TCP_USER_TIMEOUT,
-            int(1000 * std::min(seconds, kLongest)));
+std::optional<Message> Peer::converse(double patience, double seconds) {
+  constexpr double kSecondsBetweenSigns = 0.25;
+  const Message sign = {"alive"};
+  // While a whole job is suspended, neither side is late.
+  silentSeconds += std::min(secondsSince(listened), 2 * kSecondsBetweenSigns);
+  listened = std::chrono::steady_clock::now();
+  // A last message must be read before a failed send breaks the connection.
+  while (std::optional<Message> message = receive(std::exchange(seconds, 0))) {
+    silentSeconds = 0;
+    if (message != sign)
+      return message;
+  }
+  if (secondsSince(told) > kSecondsBetweenSigns) {
+    send(sign);
+    told = std::chrono::steady_clock::now();
+  }
+  hasFailed |= silentSeconds > patience;
+  return std::nullopt;
 }
 
 std::string Peer::ownAddress() const {

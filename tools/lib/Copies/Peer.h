@@ -44,8 +44,10 @@ public:
   /// Returns the next message if it is complete within that time. No byte
   /// beyond it is read, so the socket may carry a plain stream afterwards.
   std::optional<Message> receive(double seconds = 0);
-  /// Breaks the connection once the other host has been silent for that time.
-  void limitSilence(double seconds) const;
+  /// Does the same for two sides that both call this often. They exchange signs
+  /// of life, and the connection breaks after `patience` seconds without one.
+  /// TCP's own probes would not do, since a frozen node's kernel answers them.
+  std::optional<Message> converse(double patience, double seconds = 0);
 
   bool isBroken() const { return hasFailed; }
   int descriptor() const { return socket.get(); }
@@ -56,6 +58,8 @@ private:
   Descriptor socket;
   std::string unread;
   bool hasFailed;
+  std::chrono::steady_clock::time_point told, listened;
+  double silentSeconds = 0;
 };
 
 /// Accepts connections, and holds each until it has sent its first message. So

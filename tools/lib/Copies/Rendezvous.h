@@ -8,8 +8,16 @@
 // The leader listens on a port that follows from the job's identity, since
 // torchrun or a process group holds MASTER_PORT. It speaks first, so that a
 // follower sends nothing to a foreign server. Each side then proves that it
-// knows that identity and $PARTITA_JOB_KEY. The leader runs nothing that it is
-// sent.
+// knows that identity, and $PARTITA_JOB_KEY or else the name of the user. The
+// leader runs nothing that it is sent.
+//
+// Most schedulers set the same variables in every attempt of a job, so a copy
+// that is left from the last attempt may still be waiting. Of two copies with
+// one number, the younger therefore takes the place. To give it time to come,
+// the leader waits after the last arrival for as long as that copy's start lies
+// from its own, and at most 10 s. Say that an old copy 1 has waited for a
+// minute when a new copy 0 starts. It joins at once, the new copy 1 replaces it
+// two seconds later, and the job begins after two more.
 //
 //===----------------------------------------------------------------------===//
 
@@ -22,15 +30,15 @@
 
 namespace partita::copies {
 
-/// Only copies with the same secret in this variable join each other.
-constexpr char kKeyVariable[] = "PARTITA_JOB_KEY";
-
 struct Follower {
   Peer peer;
   std::string host;
   /// Copies behind one NAT differ in this, which they have sent themselves.
   std::string innerAddress;
   Allotment allotment;
+  std::chrono::steady_clock::time_point started, arrived;
+  /// This says why the copy cannot take part, or is "".
+  std::string objection;
 };
 
 /// These are the followers by their ranks.

@@ -7,7 +7,9 @@
 //
 // These are the messages between the leader and a follower:
 //
-//   allotment TEXT       to the first copy of a host: it starts the ranks there
+//   begin ALLOTMENT      to all followers, once the job is complete. Only the
+//                        first copy of a host gets an allotment, and starts the
+//                        ranks there
 //   session PORT TOKEN   to a follower; see Session.h
 //   end CODE ERROR       to all followers
 //   stop                 from a follower that has got a signal

@@ -53,7 +53,57 @@ TEST(Launch, BatchScriptsAndSingleTasksStandAlone) {
   EXPECT_EQ(found({"SLURM_STEP_NUM_TASKS=1", "PMIX_RANK=0"}), "alone");
   EXPECT_EQ(found({"SLURM_STEP_NUM_TASKS=1", "PMI_RANK=0", "PMI_SIZE=1"}),
             "alone");
-  EXPECT_EQ(found({"WORLD_SIZE=2", "RANK=1"}), "alone");
+  EXPECT_EQ(found({"WORLD_SIZE=2", "MASTER_ADDR=a"}), "alone");
+  EXPECT_EQ(found({"PET_NNODES=1:1", "PET_RDZV_ENDPOINT=a:1"}), "alone");
+}
+
+Launch launchOf(std::initializer_list<const char *> entries) {
+  Environment environment(entries);
+  return detectLaunch().value_or(Launch());
+}
+
+TEST(Launch, OneOfSeveralNeverStandsAlone) {
+  auto names = [](const char *advice, const Launch &launch) {
+    return launch.size > 1 && launch.fault.find(advice) != std::string::npos;
+  };
+  EXPECT_TRUE(names("MASTER_ADDR", launchOf({"WORLD_SIZE=2", "RANK=1"})));
+  EXPECT_TRUE(names("RANK is '$(N)'",
+                    launchOf({"WORLD_SIZE=2", "RANK=$(N)", "MASTER_ADDR=a"})));
+  EXPECT_TRUE(names("RANK is ''", launchOf({"WORLD_SIZE=2", "NODE_RANK=1",
+                                            "MASTER_ADDR=a"})));
+  for (const char *nodes : {"PET_NNODES=2", "PET_NNODES=2:2", "PET_NNODES=1:4"})
+    EXPECT_TRUE(names("torchrun", launchOf({nodes, "PET_RDZV_ENDPOINT=a:1"})));
+}
+
+TEST(Launch, APyTorchJobHasACopyInEachPod) {
+  for (const char *nodes : {"PET_NNODES=2", "PET_NNODES=1:3"})
+    EXPECT_EQ(found({nodes, "RANK=1", "WORLD_SIZE=8", "PET_NODE_RANK=1",
+                     "PET_NPROC_PER_NODE=4", "MASTER_ADDR=a"}),
+              "the scheduler 1/2 apart");
+  EXPECT_EQ(found({"PET_NNODES=1", "RANK=0", "WORLD_SIZE=4", "PET_NODE_RANK=0",
+                   "PET_NPROC_PER_NODE=4", "MASTER_ADDR=a"}),
+            "alone");
+  EXPECT_EQ(found({"PET_NNODES=2", "RANK=5", "WORLD_SIZE=8", "PET_NODE_RANK=1",
+                   "LOCAL_RANK=1", "MASTER_ADDR=a"}),
+            "the scheduler 5/8 apart");
+}
+
+TEST(Launch, AnAddressOfLoopbackMeansOneHost) {
+  auto isOnOneHost = [](const char *address, const char *more = "A=") {
+    return launchOf({"RANK=0", "WORLD_SIZE=2", address, more}).isOnOneHost;
+  };
+  EXPECT_TRUE(isOnOneHost("MASTER_ADDR=localhost"));
+  EXPECT_TRUE(isOnOneHost("MASTER_ADDR=127.0.0.1"));
+  EXPECT_TRUE(isOnOneHost("MASTER_ADDR=a", "LOCAL_WORLD_SIZE=2"));
+  EXPECT_FALSE(isOnOneHost("MASTER_ADDR=a"));
+  EXPECT_FALSE(isOnOneHost("MASTER_ADDR=localhost", "LOCAL_WORLD_SIZE=1"));
+}
+
+TEST(Launch, ARequeuedJobIsAnother) {
+  EXPECT_NE(launchOf({"SLURM_STEP_NUM_TASKS=2", "SLURM_JOB_ID=7"}).job,
+            launchOf({"SLURM_STEP_NUM_TASKS=2", "SLURM_JOB_ID=7",
+                      "SLURM_RESTART_COUNT=1"})
+                .job);
 }
 
 TEST(Launch, SrunNeedsAPlugin) {
@@ -73,11 +123,12 @@ TEST(Launch, CopiesKnowTheirFirstHost) {
   };
   using Names = std::vector<std::string>;
   EXPECT_EQ(firstHost({"SLURM_STEP_NUM_TASKS=4",
-                       "SLURM_STEP_NODELIST=r[1-2]n[07,15-16].ib,other"}),
-            Names{"r1n07.ib"});
+                       "SLURM_STEP_NODELIST=r[1-2]n[07,09-10].ib,other"}),
+            (Names{"r1n07.ib", "r1n09.ib", "r1n10.ib", "r2n07.ib", "r2n09.ib",
+                   "r2n10.ib", "other"}));
   EXPECT_EQ(firstHost({"SLURM_STEP_NUM_TASKS=2", "SLURM_STEP_NODELIST=a,b[1-2]",
                        "MASTER_ADDR=10.0.0.1"}),
-            (Names{"a", "10.0.0.1"}));
+            (Names{"a", "10.0.0.1", "b1", "b2"}));
   EXPECT_EQ(firstHost({"RANK=1", "WORLD_SIZE=2", "MASTER_ADDR=pod"}),
             Names{"pod"});
   EXPECT_EQ(

@@ -4,6 +4,7 @@
 
 import contextlib
 import copy
+import os
 import secrets
 import socket
 from collections.abc import Iterator, Mapping
@@ -62,6 +63,8 @@ def variables_of_group() -> dict[str, str]:
         "MASTER_PORT": "0",
         "TORCHELASTIC_RUN_ID": job,
         "PARTITA_COPIES": "",
+        # The group has settled who belongs, whatever the users are called.
+        "PARTITA_JOB_KEY": os.environ.get("PARTITA_JOB_KEY") or job,
     }
 
 

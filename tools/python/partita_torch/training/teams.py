@@ -19,10 +19,9 @@ from ..workers.loaders import SeededLoader
 from ..workers.seeding import SeededDataset, keeping_globals
 from . import ddp, handover
 from .handover import Inbox, Objects
-from .process import Terminated
+from .process import STOP_SIGNALS, Terminated
 
 Result = dict[str, Any]
-_SIGNALS = signal.SIGTERM, signal.SIGUSR1
 
 
 class Team:
@@ -40,7 +39,9 @@ class Team:
             copies.refuse_hosts(self.rank, self.size)
         if "hosts" in options:
             self.size = 1
-        is_spawned = self.has_group and group != started
+        is_spawned = self.has_group and (
+            group != started or "MASTER_ADDR" not in os.environ
+        )
         self._variables = ddp.variables_of_group() if is_spawned else {}
 
     def run(
@@ -108,7 +109,7 @@ class Team:
 
 
 def _follow(join: copies.Join, inbox: Inbox, objects: Objects) -> Any:
-    with _handling(_pass_on(join), (*_SIGNALS, signal.SIGINT)):
+    with _handling(_pass_on(join), (*STOP_SIGNALS, signal.SIGINT)):
         result = inbox.receive(join.process, objects)
     return Terminated() if result == Terminated.__name__ else result
 
@@ -144,12 +145,15 @@ def _terminate(number: int) -> None:
 
 @contextlib.contextmanager
 def _handling(
-    handle: Callable[[int], None], numbers: tuple[int, ...] = _SIGNALS
+    handle: Callable[[int], None], numbers: tuple[int, ...] = STOP_SIGNALS
 ) -> Iterator[None]:
     with contextlib.ExitStack() as undo:
         # Only the main thread may handle signals.
         is_main = threading.current_thread() is threading.main_thread()
         for each in numbers if is_main else ():
+            # As under nohup.
+            if signal.getsignal(each) == signal.SIG_IGN:
+                continue
             before = signal.signal(each, lambda number, _: handle(number))
             undo.callback(signal.signal, each, before or signal.SIG_DFL)
         yield
