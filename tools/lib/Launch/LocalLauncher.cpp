@@ -72,8 +72,10 @@ public:
                 {/*captures=*/false, toSend(SIGINT), directory.lock()});
     int forwarded = 0;
     Ending ending{job.wait([&] {
-      whileRunning();
-      if (int pending = directory.hasMoved() ? SIGTERM : SignalWatch::pending();
+      bool hasMoved = directory.hasMoved();
+      if (!hasMoved)
+        whileRunning();
+      if (int pending = hasMoved ? SIGTERM : SignalWatch::pending();
           pending != forwarded)
         job.signal(toSend(forwarded = pending));
     })};

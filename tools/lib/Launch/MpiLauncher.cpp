@@ -322,9 +322,11 @@ int MpiLauncher::supervise(const HostList &placement,
         !SignalWatch::pending())
       returnedHost = cluster.takeBackLostHost().value_or("");
     meanwhile();
+    if (directory.hasMoved())
+      continue;
     whileRunning();
     try {
-      if (mirror && !directory.hasMoved())
+      if (mirror)
         mirror->update();
     } catch (const std::exception &error) {
       training.warn(std::string("cannot fetch the outputs of rank 0: ") +
