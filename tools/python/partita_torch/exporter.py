@@ -2,12 +2,15 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Exports a torch.nn.Module to ONNX with nothing lost for training."""
 
+import contextlib
 import functools
 import os
+import tempfile
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+import onnx
 import torch
 
 from .devices.host import on_host
@@ -36,7 +39,7 @@ from .exporting.placeholders import (
     with_placeholders,
 )
 from .rehearsal.examples import rehearse_example
-from .staging import staged
+from .staging import is_stream, staged
 
 
 def export(
@@ -105,7 +108,7 @@ def export(
         return translate(tracer, input_names or [], dropout=dropout)
 
     roots = {"module": module, "inputs": inputs}
-    with on_host(roots), staged(path.parent) as scratch:
+    with on_host(roots), _staged_model(path) as scratch:
         with with_placeholders(module), traceable(module):
             if not keep_modes:
                 with following_placeholders():
@@ -133,3 +136,23 @@ def export(
         if rehearse:
             file = scratch / path.name
             rehearse_example(file, module, inputs, select, keep_modes)
+
+
+@contextlib.contextmanager
+def _staged_model(path: Path) -> Iterator[Path]:
+    """Yields a folder for the model and its data, which then go to `path`."""
+    if not is_stream(path):
+        with staged(path.parent) as scratch:
+            yield scratch
+        return
+    # No file can lie beside a device or a pipe, so the model takes in its data.
+    with tempfile.TemporaryDirectory(prefix="partita-") as folder:
+        yield Path(folder)
+        size = sum(each.stat().st_size for each in Path(folder).iterdir())
+        if size > onnx.checker.MAXIMUM_PROTOBUF:
+            raise InputError(
+                f"{path} is a device or a pipe, which takes a model of at most "
+                "2 GB; give a regular file"
+            )
+        model = onnx.load(Path(folder, path.name), "protobuf")
+        path.write_bytes(model.SerializeToString())

@@ -3,17 +3,39 @@
 """Writes files so that a failure leaves earlier results as they were."""
 
 import contextlib
+import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+# The names of temporary folders begin with this.
+SCRATCH = ".partita-"
+
+
+def is_stream(path: Path) -> bool:
+    """True for a device, a pipe or a socket, and for a link to one."""
+    if path.exists() and not (path.is_file() or path.is_dir()):
+        return True
+    # /dev/stdout may lead to a regular file that the shell holds open.
+    return path.is_symlink() and path.parent in (Path("/dev"), Path("/dev/fd"))
+
 
 def _move_into(scratch: Path, folder: Path) -> None:
     for file in list(scratch.iterdir()):
-        if file.is_dir() and (folder / file.name).is_dir():
-            _move_into(file, folder / file.name)
+        target = folder / file.name
+        if file.is_dir() and target.is_dir():
+            _move_into(file, target)
+        elif file.is_file() and is_stream(target):
+            with file.open("rb") as source, target.open("wb") as stream:
+                shutil.copyfileobj(source, stream)
+        elif target.is_symlink():
+            # The link stays, and may lead to another file system.
+            real = Path(os.path.realpath(target))
+            with scratch_in(real.parent) as near:
+                Path(shutil.move(file, near / real.name)).replace(real)
         else:
-            file.replace(folder / file.name)
+            file.replace(target)
 
 
 @contextlib.contextmanager
@@ -22,9 +44,7 @@ def scratch_in(folder: Path) -> Iterator[Path]:
     missing = [each for each in (folder, *folder.parents) if not each.exists()]
     folder.mkdir(parents=True, exist_ok=True)
     try:
-        with tempfile.TemporaryDirectory(
-            dir=folder, prefix=".partita-"
-        ) as name:
+        with tempfile.TemporaryDirectory(dir=folder, prefix=SCRATCH) as name:
             yield Path(name)
     except BaseException:
         with contextlib.suppress(OSError):
@@ -35,7 +55,10 @@ def scratch_in(folder: Path) -> Iterator[Path]:
 
 @contextlib.contextmanager
 def staged(folder: Path) -> Iterator[Path]:
-    """Yields a scratch folder whose files move into `folder` on success."""
+    """Yields a scratch folder whose files move into `folder` on success.
+
+    A file is written through a device, a pipe or a link of its name.
+    """
     with scratch_in(folder) as scratch:
         yield scratch
         _move_into(scratch, folder)

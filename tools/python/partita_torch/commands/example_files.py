@@ -3,6 +3,7 @@
 """Copies the examples out of an installation."""
 
 import argparse
+import os
 import shutil
 from pathlib import Path
 
@@ -26,7 +27,7 @@ def copy_examples(flags: argparse.Namespace) -> None:
     """Keeps the files that are there, since the user may have edited them."""
     files = [each for each in _find().iterdir() if each.is_file()]
     flags.folder.mkdir(parents=True, exist_ok=True)
-    new = [each for each in files if not (flags.folder / each.name).exists()]
+    new = [x for x in files if not os.path.lexists(flags.folder / x.name)]
     for file in new:
         shutil.copyfile(file, flags.folder / file.name)
     kept = len(files) - len(new)

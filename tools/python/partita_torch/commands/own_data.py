@@ -75,6 +75,11 @@ def _prepare(own: argparse.Namespace) -> None:
                 "--own-data splits only text; give --eval-data for a prepared folder"
             )
         link = folder / f"own-{flag}"
+        if link.exists() and not link.is_symlink():
+            raise InputError(
+                f"'{link}' is in the way of the link to this site's samples; "
+                "move it away, or give another --run-dir"
+            )
         link.unlink(missing_ok=True)
         link.symlink_to(Path(path).resolve())
 

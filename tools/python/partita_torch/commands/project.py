@@ -19,7 +19,7 @@ from typing import Any
 
 from ..errors import InputError
 from ..models import hub, pretrained
-from ..staging import staged
+from ..staging import SCRATCH, scratch_in
 from ..text.data_folder import Request, list_images
 from ..text.records import Preference
 from . import preparation
@@ -193,12 +193,34 @@ class Project:
             facts = json.loads((folder / _MADE).read_bytes())
             print(f"cached    {folder}")
             return folder, facts
-        shutil.rmtree(folder, ignore_errors=True)
+        _remove_unfinished(folder)
         # A failure removes the directories that this has made.
-        with staged(folder):
-            facts = make(folder)
+        with scratch_in(self._folder):
+            folder.mkdir()
+            # While it is empty, this file marks the folder as unfinished.
+            (folder / _MADE).touch()
+            try:
+                facts = make(folder)
+            except BaseException:
+                _remove_unfinished(folder)
+                raise
         (folder / _MADE).write_text(json.dumps(facts) + "\n")
         return folder, facts
+
+
+def _remove_unfinished(folder: Path) -> None:
+    """Removes what a killed or failed command has left, and nothing else."""
+    if not os.path.lexists(folder):
+        return
+    is_own = folder.is_dir() and not folder.is_symlink()
+    if is_own and not (folder / _MADE).is_file():
+        is_own = all(x.name.startswith(SCRATCH) for x in folder.iterdir())
+    if not is_own:
+        raise InputError(
+            f"'{folder}' is in the way, and has no {_MADE} that marks it as "
+            "made by partita-torch; move it away, or give another --run-dir"
+        )
+    shutil.rmtree(folder)
 
 
 def _digest_of_files(

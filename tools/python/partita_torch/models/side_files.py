@@ -8,7 +8,8 @@ from pathlib import Path
 
 import torch
 
-from ..staging import staged
+from ..errors import InputError
+from ..staging import is_stream, staged
 from . import four_bit
 from .hub import StoredTensor
 
@@ -30,10 +31,16 @@ def write_side_files(tensors: list[StoredTensor], model: Path) -> list[Path]:
     for tensor in dict.fromkeys(tensors):
         file, _, *beside = place_of(tensor, model)
         if beside:
+            if is_stream(model):
+                raise InputError(
+                    f"{model} is a device or a pipe, and this model needs a "
+                    "folder of weights beside it; give a regular file"
+                )
             folder = model.with_name(beside[0])
             folder.mkdir(exist_ok=True)
             write = four_bit.write_gathered if tensor.encoding else _write
-            write(tensor, folder / file)
+            with staged(folder) as scratch:
+                write(tensor, scratch / file)
             folders.add(folder)
     return sorted(folders)
 
@@ -48,7 +55,7 @@ def _write(tensor: StoredTensor, file: Path) -> None:
     }
     header = json.dumps({tensor.key: entry}).encode()
     header += b" " * (-len(header) % 8)
-    with staged(file.parent) as scratch, open(scratch / file.name, "wb") as out:
+    with file.open("wb") as out:
         out.write(len(header).to_bytes(8, "little") + header)
         for piece in tensor.pieces():
             out.write(piece.flatten().view(torch.uint8).numpy().data)

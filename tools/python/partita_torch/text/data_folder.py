@@ -18,7 +18,7 @@ from ..models import pretrained
 from ..models.tokenizer import is_model_token, load_tokenizer, pad_id
 from ..splits import split_stream
 from ..staging import staged
-from . import samples
+from . import own_files, samples
 from .findings import Findings
 from .formats import read_records
 from .images import images_of
@@ -54,20 +54,6 @@ _PREFERENCES = (
 )
 _WORDS = ("tokens", "words")
 _TAGS = ("ner_tags", "tags", "labels")
-# These would describe other samples if a later run left them in the folder.
-_OPTIONAL_FILES = (
-    "attention_mask.npy",
-    "chat.json",
-    "classes.json",
-    "decoder_input_ids.npy",
-    "masking.json",
-    f"{PAIRS}.npy",
-    "position_ids.npy",
-    "sample_lengths.npy",
-)
-# This file names the tokenizer, and the subsets if there are any.
-_ORIGIN = "tokenized.json"
-_SUBSETS = ("train", "val")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -159,11 +145,14 @@ def write_data_folder(request: Request) -> Summary:
     stream = _count(itertools.chain(shown, encoded), summary)
     if request.pack_samples:
         require_packable(summary.task or encoding.task)
+    own_files.refuse_foreign_files(
+        request.output, bool(request.validation_split), bool(request.max_images)
+    )
     with staged(request.output) as scratch, contextlib.ExitStack() as files:
         subsets = {"": stream}
         if share := request.validation_split:
             parts = split_stream(stream, share, scratch)
-            subsets = dict(zip(_SUBSETS, parts, strict=True))
+            subsets = dict(zip(own_files.SUBSETS, parts, strict=True))
         for (subset, part), arrays in zip(
             subsets.items(), (summary.arrays, summary.held_out), strict=False
         ):
@@ -181,16 +170,7 @@ def write_data_folder(request: Request) -> Summary:
                     f"{first.where}: {_why_empty(request, summary)}"
                 )
         names: list[str] = []
-        descriptions: dict[str, object] = {
-            _ORIGIN: {
-                "model": request.model,
-                "fingerprint": fingerprint(encoding.tokenizer),
-                "subsets": [name for name in subsets if name],
-                **(
-                    {"images": request.max_images} if request.max_images else {}
-                ),
-            }
-        }
+        descriptions: dict[str, object] = {}
         if (
             isinstance(encoder, samples.Texts | samples.Words)
             and "labels" in summary.arrays
@@ -209,7 +189,15 @@ def write_data_folder(request: Request) -> Summary:
                 content, indent=2 if name == "chat.json" else None
             )
             (scratch / subset / name).write_text(text + "\n")
-        stale = _stale_files(request.output, scratch)
+        origin = {
+            "model": request.model,
+            "fingerprint": fingerprint(encoding.tokenizer),
+            "subsets": [name for name in subsets if name],
+            **({"images": request.max_images} if request.max_images else {}),
+        }
+        for subset in {"", *subsets}:
+            own_files.write_origin(scratch / subset, origin)
+        stale = own_files.stale_files(request.output, scratch)
     for file in stale:
         file.unlink()
     summary.shown = [
@@ -264,25 +252,6 @@ def _why_empty(request: Request, summary: Summary) -> str:
     if summary.dropped:
         return "no pair fits a row; raise --sequence-length, or pass --truncate left"
     return "the samples have no tokens"
-
-
-def _stale_files(folder: Path, scratch: Path) -> list[Path]:
-    """The files of an earlier run that the new ones in `scratch` do not replace."""
-    subsets = {"", *(each.name for each in scratch.iterdir() if each.is_dir())}
-    names = [*_OPTIONAL_FILES, _ORIGIN, "input_ids.npy", "labels.npy"]
-    with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
-        origin = json.loads((folder / _ORIGIN).read_bytes())
-        if origin["subsets"]:
-            subsets.update(_SUBSETS)
-        # Otherwise a file of that name is the user's own.
-        if "images" in origin:
-            names.append("images.npy")
-    return [
-        folder / subset / name
-        for subset, name in itertools.product(subsets, names)
-        if (folder / subset / name).exists()
-        and not (scratch / subset / name).exists()
-    ]
 
 
 def _layouts(request: Request) -> list[Layout]:
