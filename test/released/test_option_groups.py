@@ -11,7 +11,8 @@ RELEASED = Path(__file__).parent / "Inputs/b0e1f10/option-groups.txt"
 
 
 def test_options_keep_their_groups():
-    options = json.loads(run("partita train --print-options"))["options"]
+    said = run("partita train --print-options --synthetic")
+    options = json.loads(said)["options"]
     found = {
         f"{x['name']} {json.dumps(x['mathematical'])} {x['group']}"
         for x in options

@@ -1,9 +1,10 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""A script that failed under cdfa683 finds its run directory and resumes it.
+"""A script that failed under a release finds its run directory and resumes it.
 
-The script failed in its callback after the second of three epochs. These files
-are never regenerated: a failure here is a fault of the product.
+The script failed in its callback after the second of three epochs. Under
+b0e1f10, that callback had changed a weight after the first. These files are
+never regenerated: a failure here is a fault of the product.
 """
 
 import shutil
@@ -18,12 +19,12 @@ from torch import nn, optim
 from torch.nn import functional as F
 from torch.utils.data import DataLoader, TensorDataset
 
-RELEASE = Path(__file__).parent / "Inputs/cdfa683/script"
+INPUTS = Path(__file__).parent / "Inputs"
 EPOCHS = 3
 
 
 def script():
-    values = load_file(RELEASE / "inputs.safetensors")
+    values = load_file(INPUTS / "cdfa683/script/inputs.safetensors")
     loader = DataLoader(TensorDataset(values.pop("x"), values.pop("y")), 4)
     net = nn.Sequential(nn.Linear(6, 12), nn.Tanh(), nn.Linear(12, 3))
     net.load_state_dict(values)
@@ -52,25 +53,42 @@ def call(net, loader, optimizer, scheduler, on_epoch_end):
     )
 
 
-def loop(net, loader, optimizer, scheduler):
-    for x, y in list(loader) * EPOCHS:
+def change_nothing(module, figures):
+    pass
+
+
+def halve_a_weight(module, figures):
+    if figures["step"] == 2:
+        module[2].weight.data *= 0.5
+
+
+def loop(net, loader, optimizer, scheduler, on_epoch_end):
+    for step, (x, y) in enumerate(list(loader) * EPOCHS, start=1):
         optimizer.zero_grad()
         loss = F.cross_entropy(net(x), y)
         loss.backward()
         optimizer.step()
         scheduler.step()
+        if step % len(loader) == 0:
+            on_epoch_end(net, {"step": step})
         yield loss.item()
 
 
-def test_the_call_finds_its_unfinished_run():
-    shutil.copytree(RELEASE / "Sequential.run", "Sequential.run")
+@pytest.mark.parametrize(
+    ("release", "callback"),
+    [("cdfa683", change_nothing), ("b0e1f10", halve_a_weight)],
+)
+def test_the_call_finds_its_unfinished_run(release, callback):
+    stored = INPUTS / release / "script"
+    shutil.copytree(stored / "Sequential.run", "Sequential.run")
     ours, theirs = script(), script()
-    result = call(*ours, on_epoch_end=lambda module, figures: None)
+    result = call(*ours, on_epoch_end=callback)
     assert Path(result["run_dir"]).name == "Sequential.run"
     log = "Sequential.run/metrics.jsonl"
     # A step that was taken again would have another duration.
-    assert metrics("seconds", log)[:4] == metrics("seconds", RELEASE / log)
-    assert metrics("loss", log) == pytest.approx([*loop(*theirs)], rel=1e-4)
+    assert metrics("seconds", log)[:4] == metrics("seconds", stored / log)
+    expected = [*loop(*theirs, callback)]
+    assert metrics("loss", log) == pytest.approx(expected, rel=1e-4)
     torch.testing.assert_close(
         [ours[0].state_dict(), ours[2].state_dict()["state"]],
         [theirs[0].state_dict(), theirs[2].state_dict()["state"]],
