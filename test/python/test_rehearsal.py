@@ -67,6 +67,10 @@ FAULTS = {
         ),
         r"loss in eval mode.* is 'c' ",
     ),
+    "a NaN": (
+        lambda: between(lambda m, x: (x - 9).log() if is_exporting() else x),
+        "losses are finite, but the loss is not a number",
+    ),
     "a lost write": (
         lambda: between(loses_a_write, mean=nn.Buffer(torch.zeros(4))),
         "change of 'c.mean'",

@@ -276,6 +276,7 @@ def test_a_run_in_the_layout_of_version_0_2_resumes(capsys):
     config = Path("Layers.run/config.yaml")
     config.write_text(config.read_text().replace(f"{folder.name}/", ""))
     Path("Layers.run/status.json").unlink()
+    Path("Layers.run/.partita/inputs.json").unlink()
     assert train(module, data, "mse", epochs=2)["run_dir"] == "Layers.run"
     said = capsys.readouterr().out
     assert "resumed" in said and "warning" not in said

@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
@@ -42,12 +43,49 @@ def config_text(options: Mapping[str, Any]) -> str:
     return json.dumps(values, default=plain, ensure_ascii=False, indent=1)
 
 
-def error_in(output: str) -> str:
-    """Returns a message without the command's name, its usage and its config."""
-    text = output.partition("error: ")[2] or output.removeprefix("partita: ")
-    return re.sub(
-        r"(?s)^/dev/stdin[\d:]* |\nusage: partita .*", "", text
-    ).strip()
+class ErrorReport:
+    """Collects the errors of the commands that get `variables` in this block.
+
+    Attributes:
+        text: After the block, their messages, without anything else they print.
+    """
+
+    def __enter__(self) -> "ErrorReport":
+        self._file = tempfile.NamedTemporaryFile(prefix="partita-errors-")
+        self.variables = {"PARTITA_ERROR_REPORT": self._file.name}
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._file as file:
+            messages = file.read().decode(errors="replace").split("\0")
+        # Several ranks and their launcher may report the same error.
+        self.text = _without_place("\n".join(dict.fromkeys(messages)).strip())
+
+
+def _without_place(message: str) -> str:
+    """A keyword has no place in a config file that the user could look up."""
+    return re.sub(r"^/dev/stdin[\d:]* ", "", message)
+
+
+def run(words: Sequence[object], folder: Path | None = None) -> tuple[str, str]:
+    """Runs partita or one of its programs in `folder`.
+
+    Returns its output, and why it has failed, which is "" if it has not.
+    """
+    with ErrorReport() as errors:
+        done = subprocess.run(
+            list(map(str, words)),
+            cwd=folder,
+            env=os.environ | errors.variables,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            check=False,
+        )
+    if not done.returncode:
+        return done.stdout, ""
+    fault = errors.text or done.stderr.strip() or f"exit code {done.returncode}"
+    return done.stdout, fault
 
 
 @dataclasses.dataclass
@@ -82,7 +120,7 @@ def _ask(words: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
         check=False,
     )
     if not result.stdout:
-        said = error_in(result.stderr.decode(errors="replace"))
+        said = result.stderr.decode(errors="replace").partition("\n")[0]
         raise InputError(
             f"{find_partita()} cannot check the options, and may be of another "
             f"version than partita_torch: {said}"
@@ -93,8 +131,7 @@ def _ask(words: Sequence[str], options: Mapping[str, Any]) -> dict[str, Any]:
 
 def _raise_fault(answer: Mapping[str, Any], kind: str) -> None:
     if kind in answer:
-        # A keyword has no place that the user could look up.
-        raise InputError(re.sub(r"^/dev/stdin[\d:]* ", "", answer[kind]))
+        raise InputError(_without_place(answer[kind]))
 
 
 def _key_of(flag: str) -> str:
@@ -203,15 +240,10 @@ def detect_gpus(options: Mapping[str, Any]) -> list[int]:
     found: list[list[int]] = []
     # Hosts that are asked one by one try no connection to each other.
     for name in names:
-        result = subprocess.run(
-            [*words, f"--hosts={name}"] if name else words,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        if result.returncode:
-            raise InputError(error_in(result.stderr))
-        for host in json.loads(result.stdout)["hosts"]:
+        output, fault = run([*words, f"--hosts={name}"] if name else words)
+        if fault:
+            raise InputError(fault)
+        for host in json.loads(output)["hosts"]:
             found.append([gpu["compute_capability"] for gpu in host["gpus"]])
     # One program runs on all hosts.
     return [*itertools.chain(*found)] if all(found) else []
@@ -234,21 +266,6 @@ def become_training(
 
 def export_state(model: Path, weights: Path, state: Path) -> None:
     """Writes trained weights as a state dict, with adapters merged."""
-    words = [
-        "export",
-        model,
-        "--weights",
-        weights,
-        "--format",
-        "torch",
-        "-o",
-        state,
-    ]
-    result = subprocess.run(
-        [find_partita(), *map(str, words)],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if result.returncode:
-        raise RuntimeError(error_in(result.stderr))
+    words = ["export", model, "--weights", weights, "--format", "torch"]
+    if fault := run([find_partita(), *words, "-o", state])[1]:
+        raise RuntimeError(fault)

@@ -88,4 +88,5 @@ def _help_on(parser: argparse.ArgumentParser, topic: str) -> str:
             return text.format_help()
     # A word that is no topic there either is the model's name.
     section = driver.help_on(topic)
-    return parser.format_help() if section.startswith("usage:") else section
+    is_whole_help = section.startswith(driver.help_on(""))
+    return parser.format_help() if is_whole_help else section

@@ -16,6 +16,7 @@ import onnx_ir as ir
 
 from ..errors import InputError, RehearsalError, summary
 from ..exporting.tracing.writes import named_state
+from ..lines import Routine
 from .budget import choose_batch
 from .eager import EagerStep
 from .editing import Editor
@@ -46,7 +47,7 @@ def rehearse(
     """Calls `compare` with a new folder. Returns a line for the user, or raises
     an InputError."""
     if earlier and earlier.is_known():
-        return "rehearsed before, with this graph and these options"
+        return Routine("rehearsed before, with this graph and these options")
     began = time.monotonic()
     try:
         with tempfile.TemporaryDirectory(
@@ -57,7 +58,7 @@ def rehearse(
         return f"note: the rehearsal is skipped, because {error}"
     if earlier:
         earlier.remember()
-    return f"rehearsed {compared} ({time.monotonic() - began:.0f} s)"
+    return Routine(f"rehearsed {compared} ({time.monotonic() - began:.0f} s)")
 
 
 @dataclasses.dataclass

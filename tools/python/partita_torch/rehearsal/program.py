@@ -5,7 +5,6 @@
 import contextlib
 import csv
 import json
-import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -16,9 +15,11 @@ import torch
 from safetensors.torch import load_file
 
 from .. import driver
+from ..status import Status
 from .outcome import STEPS, Outcome, SkippedError, Tensors
 
 _CORE = {"kind": "cpu-core", "nodes": 1, "devices": 1, "memory": "100 TB"}
+_STATUS = "status.json"
 
 
 class Program:
@@ -92,6 +93,7 @@ class Program:
             *flags,
             *"--epochs=1 --no-shuffle --allow-non-finite --watchdog=0".split(),
             *"--save=saved --save-frozen=off --snapshots=off".split(),
+            f"--status={_STATUS}",
         )
         return load_file(self._folder / "saved/parameters.safetensors")
 
@@ -125,22 +127,14 @@ class Program:
             self._call(driver.find_partita(), *own)
 
     def _call(self, *words: object) -> None:
-        done = subprocess.run(
-            list(map(str, words)),
-            cwd=self._folder,
-            capture_output=True,
-            encoding="utf-8",
-            errors="replace",
-            check=False,
-        )
-        if not done.returncode:
+        (self._folder / _STATUS).unlink(missing_ok=True)
+        if not (fault := driver.run(words, self._folder)[1]):
             return
-        said = driver.error_in(done.stderr).partition("\n")[0]
-        if "finite" in said:
-            raise NotFiniteError(said.partition(";")[0])
-        raise SkippedError(
-            f"its program fails: {said or f'exit code {done.returncode}'}"
-        )
+        status = Status.read(self._folder / _STATUS)
+        if status.cause == "non-finite":
+            # The advice after the first clause is about a real run.
+            raise NotFiniteError(status.message.partition(";")[0])
+        raise SkippedError(f"its program fails: {fault.splitlines()[0]}")
 
 
 class NotFiniteError(Exception):

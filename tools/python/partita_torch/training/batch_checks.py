@@ -14,6 +14,7 @@ import torch
 from ..errors import InputError, RehearsalError, summary
 from ..exporting.onnx.stored_state import writes_of
 from ..exporting.tracing.writes import named_state
+from ..lines import Routine
 from ..rehearsal.budget import free_memory
 from ..rehearsal.editing import Editor
 from ..rehearsal.fixed_draws import fixed_draws
@@ -164,7 +165,7 @@ def check_padding(export: Export) -> str:
             raise refusal
         warnings.warn(fault, stacklevel=2)
         return ""
-    return "padding   leaves the loss as it is" if keys else ""
+    return Routine("padding   leaves the loss as it is") if keys else ""
 
 
 def check_joining(export: Export) -> None:

@@ -13,8 +13,8 @@ from typing import Any
 
 from ..driver import Resolved
 from ..errors import InputError
+from ..status import Status
 from ..targets import attention_options
-from ..workers.loader_rows import UNSEEN
 from . import batch_checks
 from .change_log import ChangeLog, refuse_lost
 from .data_loaders import DataLoaders
@@ -22,10 +22,12 @@ from .entries import Entries, add_entries
 from .export import Export
 from .inspection import Inspection
 from .launch import Launch
+from .notes import CHANGES, Notes
 from .preparation import Preparation
+from .process import RunError
 from .rehearsals import rehearse_step
 from .resumption import Identity, has_one_shape
-from .runs import CHANGES, Notes, Run, index_of
+from .runs import Run, index_of
 from .script import Script
 from .update_rehearsal import rehearse_updates
 
@@ -51,7 +53,8 @@ class Call:
         self._notes = Notes()
         # This is true once the call goes on from what a callback has changed.
         self._continues = False
-        self._last_unseen = ""
+        # The run had done so many steps when it last met an unseen shape.
+        self._unseen_after = -1
 
     def run(self) -> dict[str, Any]:
         script, preparation = self._script, self._preparation
@@ -73,8 +76,8 @@ class Call:
                     options = chosen | self._options_of(export, run)
                     try:
                         has_ended = launch.start(options | entries.options, inspection)
-                    except RuntimeError as error:
-                        if not self._is_unseen_shape(error):
+                    except RunError:
+                        if not self._is_unseen_shape(launch.status()):
                             raise
                     else:
                         inspection.commit()
@@ -115,11 +118,12 @@ class Call:
         is_new = options.get("restart") and not self._continues
         return index_of(checkpoint)["step"] if checkpoint and not is_new else 0
 
-    def _is_unseen_shape(self, error: RuntimeError) -> bool:
+    def _is_unseen_shape(self, status: Status) -> bool:
         """True if a scan from the checkpoint on may find the batch's shape."""
-        is_new = str(error) != self._last_unseen
-        self._last_unseen = str(error)
-        return is_new and UNSEEN in str(error) and self._script.data.is_irregular
+        if status.cause != "unseen-shape" or status.step <= self._unseen_after:
+            return False
+        self._unseen_after = status.step
+        return self._script.data.is_irregular
 
     def _export_again(self, run: Run) -> Export:
         script, preparation = self._script, self._preparation
@@ -170,7 +174,7 @@ class Call:
         """Repeats in a new process what the run's callbacks have changed."""
         script, notes = self._script, run.notes
         self._notes.changes = notes.changes
-        log = ChangeLog(run.folder_of(notes.changes))
+        log = ChangeLog(run.folder_to_change(notes.changes))
         log.rewind(index_of(checkpoint))
         if log.is_empty() or _FOLLOWED.get(script.module) == notes.changes:
             return export
@@ -211,6 +215,8 @@ class Call:
             and before.graph == export.graph
             and notes.model_step <= before.model_step
             and model.exists()
+            # The call replaces the files of further shapes beside the export.
+            and not (before.model and model.parent.is_symlink())
         )
         if keeps_export:
             for file in export.scratch.glob(f"{export.file.name}*"):

@@ -30,10 +30,17 @@ _GENERATORS = (
 )
 
 
+def _bytes_of(tensor: torch.Tensor) -> torch.Tensor:
+    return as_real(tensor.to_dense()).contiguous().view(-1).view(torch.uint8)
+
+
 def _checksum(tensor: torch.Tensor) -> tuple[Any, ...]:
     """A version counter would miss what is written through `.data`."""
-    flat = as_real(tensor.to_dense()).contiguous().view(-1)
-    return tensor.shape, zlib.crc32(flat.view(torch.uint8).numpy())
+    return tensor.shape, zlib.crc32(_bytes_of(tensor).numpy())
+
+
+def _is_alike(one: torch.Tensor, other: torch.Tensor) -> bool:
+    return (one.shape, one.dtype) == (other.shape, other.dtype)
 
 
 class _ChecksumPickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -161,13 +168,24 @@ def spell(names: list[str]) -> str:
 class Watch:
     """Is made before the callbacks of a step, and asked after them."""
 
-    def __init__(self, export: Export) -> None:
+    def __init__(self, export: Export, copies: Tensors) -> None:
+        """Parameters that have their values in `copies` need no checksum."""
         self._export = export
+        self._parameters = dict(export.recipe.root.named_parameters())
+        self._copies = {
+            name: copies[name]
+            for name, each in self._parameters.items()
+            if name in copies and _is_alike(each, copies[name])
+        }
         self._snapshots = take_snapshots(export)
         self._tensors = tensors_of(export, self._snapshots["step"])
-        self._sums = {n: _checksum(x) for n, x in self._tensors.items()}
+        self._shapes = {n: x.shape for n, x in self._tensors.items()}
+        self._sums = {
+            name: _checksum(each)
+            for name, each in self._tensors.items()
+            if name not in self._copies
+        }
         self._flags = {n: x.requires_grad for n, x in self._tensors.items()}
-        self._parameters = dict(export.recipe.root.named_parameters())
         self._data, self._optimizer = self._sum_data(), self._sum_optimizer()
 
     def change(self) -> Change:
@@ -177,7 +195,7 @@ class Watch:
         state = named_state(self._export.recipe.root)
         self._check_parameters()
         known = {n: state.get(n, x) for n, x in self._tensors.items()}
-        new = {n: x for n, x in known.items() if _checksum(x) != self._sums[n]}
+        new = {n: x for n, x in known.items() if self._differs(n, x)}
         change = Change(
             edits,
             {name: each for name, each in new.items() if name in state},
@@ -196,6 +214,11 @@ class Watch:
         if not change.is_of_data:
             _check_sent(edits["data"])
         return change
+
+    def _differs(self, name: str, tensor: torch.Tensor) -> bool:
+        if (copy := self._copies.get(name)) is None:
+            return _checksum(tensor) != self._sums[name]
+        return not torch.equal(_bytes_of(tensor), _bytes_of(copy))
 
     def _without_modes(self, edits: Edits) -> Iterator[tuple[Place, Edit]]:
         """A loop calls train() again after a callback's eval()."""
@@ -219,7 +242,7 @@ class Watch:
         for name in now.keys() | self._parameters.keys():
             sizes = (
                 name in now and now[name].shape,
-                self._sums.get(name, [()])[0],
+                self._shapes.get(name, ()),
             )
             if sizes[0] != sizes[1]:
                 raise InputError(

@@ -13,6 +13,7 @@ import onnx_ir as ir
 
 from ..digests import digest_of
 from ..errors import InputError
+from ..lines import Routine
 from ..workers.fields import squeezed
 from ..workers.seeding import keeping_globals
 from .batch_checks import evaluates_across_samples
@@ -117,7 +118,7 @@ def _shapes_of_datasets(
     # Larger samples come in smaller batches, which fit where a step does.
     rows = min(rows, max(1, rows * size_of(trained) // size_of(evaluated)))
     shape = Shape(rows, evaluated, lambda: row, trains=False, evaluates=True)
-    export.script.say(f"shapes    {leader}; for evaluation {shape}")
+    export.script.say(Routine(f"shapes    {leader}; for evaluation {shape}"))
     return [shape]
 
 

@@ -154,8 +154,11 @@ class Export:
         ]
         return Scorer(compute, self.recipe, self.data, outputs)
 
-    def load_weights(self, model: Path, source: Path) -> None:
-        """Gives the script's modules the weights of a run of `model`."""
+    def load_weights(self, model: Path, source: Path) -> Tensors:
+        """Gives the script's modules the weights of a run of `model`.
+
+        Returns these weights, which share no memory with the modules.
+        """
         with scratch_in(model.parent) as folder:
             driver.export_state(model, source, folder / "state.safetensors")
             trained = safetensors.torch.load_file(folder / "state.safetensors")
@@ -165,3 +168,4 @@ class Export:
                 for name in state.keys() - self.recipe.counter_names():
                     if name in trained:
                         state[name].copy_(trained[name])
+        return trained

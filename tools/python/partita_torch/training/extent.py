@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..errors import InputError
+from ..lines import Routine
 from .datasets import Datasets
 
 
@@ -75,7 +76,7 @@ class Extent:
         if not self._data.batch or self.batch == self._data.batch:
             return
         joined = self.batch // self._data.batch
-        yield f"step      joins {joined} batches of the DataLoader"
+        yield Routine(f"step      joins {joined} batches of the DataLoader")
         drops = self.per_epoch and not self.keeps_rest
         samples = self._data.count_samples() if drops else 0
         if rest := samples // self._data.batch % joined:

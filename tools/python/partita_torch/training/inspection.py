@@ -13,8 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from ..errors import InputError
+from ..lines import Routine
 from .change_log import known_objects
 from .changes import Change, Watch, spell
+from .datasets import Tensors
 from .export import Export
 from .launch import Launch
 from .preparation import Preparation
@@ -42,9 +44,9 @@ class Inspection:
             script.objects and step < script.objects.position.step
         ):
             return {"pause": step == self._staged_step and bool(self.following)}
-        export.load_weights(launch.model, folder)
+        shown = export.load_weights(launch.model, folder)
         launch.shown_step, known = step, known_objects(export)
-        changes = self._call_back(folder, request)
+        changes = self._call_back(folder, request, shown)
         change = functools.reduce(Change.extend, changes.values(), Change())
         _check_change(script, change, request["averaged"])
         if step == script.extent.last_step():
@@ -64,8 +66,10 @@ class Inspection:
         if self.following:
             again = ", and is compiled again" * change.is_of_model
             script.say(
-                f"changed   {spell(change.names())} after step {step}; the run "
-                f"takes that over{again}"
+                Routine(
+                    f"changed   {spell(change.names())} after step {step}; "
+                    f"the run takes that over{again}"
+                )
             )
         self._answered_step = step
         return {"pause": bool(self.following)}
@@ -83,27 +87,27 @@ class Inspection:
         self.launch.log.commit_pause(self._staged_step)
 
     def _call_back(
-        self, folder: Path, request: dict[str, Any]
+        self, folder: Path, request: dict[str, Any], shown: Tensors
     ) -> dict[str, Change]:
+        """`shown` has the values that the modules have just been given."""
         launch, script = self.launch, self.launch.export.script
-        objects, due, changes = (
-            script.objects,
-            script.callbacks.due(request),
-            {},
-        )
+        objects, due = script.objects, script.callbacks.due(request)
+        changes: dict[str, Change] = {}
         if objects:
             history = launch.metrics()["history"] if objects.plateaus else ()
             objects.catch_up(folder, request, "on_step_end" in due, history)
         launch.note_state()
+        has_same_weights = True
         for name, callback in due.items():
-            watch = Watch(launch.export)
+            watch = Watch(launch.export, shown if has_same_weights else {})
             try:
                 with script.placement.on_devices():
                     callback(script.wrapped, launch.metrics())
                 changes[name] = watch.change()
             finally:
+                has_same_weights &= name in changes and not changes[name].names()
                 if objects and objects.end_epoch():
-                    launch.note_state()
+                    launch.note_state(has_same_weights)
         return changes
 
     def _check_order(self, step: int, early: Change, whole: Change) -> None:

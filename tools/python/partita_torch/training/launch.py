@@ -3,17 +3,21 @@
 """Hands an export to a run, and gives the script's objects what the run has."""
 
 import dataclasses
+import functools
 import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from ..digests import digest_of_weights
+from ..status import Status
 from .callbacks import Handler, Listener
-from .change_log import PARAMETERS, ChangeLog
+from .change_log import ChangeLog
 from .export import DATASETS, Export
-from .process import Terminated, run_training
-from .runs import Notes, Run, index_of, read_metrics
+from .metrics_file import MetricsFile
+from .notes import Notes
+from .process import RunError, Terminated, run_training
+from .runs import Run, index_of
 
 
 @dataclasses.dataclass
@@ -35,7 +39,7 @@ class Launch:
 
     def start(self, options: Mapping[str, Any], inspect: Handler) -> bool:
         """Returns False if `inspect`, which calls the callbacks, has paused it."""
-        export, seed = self.export, self.notes.seed or 0
+        export, seed = self.export, self.notes.seed
         words = [self.model, "--run-dir", self.run.directory, f"--seed={seed}"]
         for key in export.data.datasets:
             flag = key.replace("_", "-")
@@ -47,14 +51,12 @@ class Launch:
         options = {**options, **self._own_options(listener)}
         answer = listener.answer if "callback_dir" in options else None
 
-        saved = Path(options.get("save", self.run.directory / "weights"))
-        saved_before = _time_of_weights(saved)
         try:
             has_ended = run_training(words, options, answer)
-        except (KeyboardInterrupt, Terminated, RuntimeError) as error:
-            if isinstance(error, RuntimeError) and not listener.failure:
+        except (KeyboardInterrupt, Terminated, RunError) as error:
+            if isinstance(error, RunError) and not listener.failure:
                 raise
-            if _time_of_weights(saved) != saved_before:
+            if self.status().saved_step is not None:
                 self._take_result()
             if not listener.failure:
                 raise
@@ -65,6 +67,17 @@ class Launch:
         if has_ended:
             self._take_result()
         return has_ended
+
+    def status(self) -> Status:
+        """Returns how this launch has ended, as far as its program has told."""
+        # After a start that it has refused, a run has its earlier status again.
+        if self.run.accepted() != self.folder:
+            return Status()
+        return Status.read(self._output("status", "status.json"))
+
+    def _output(self, option: str, default: str) -> Path:
+        given = self.export.options.get(option)
+        return Path(given) if given else self.run.directory / default
 
     def _own_options(self, listener: Listener) -> dict[str, Any]:
         script = self.export.script
@@ -94,20 +107,18 @@ class Launch:
             objects.catch_up(checkpoint, index)
         self.note_state()
 
-    def note_state(self) -> None:
+    def note_state(self, has_same_weights: bool = False) -> None:
         """Lets the same call find the run again, with the objects as they are."""
         notes, objects = self.notes, self.export.script.objects
-        notes.result = digest_of_weights(self.export.recipe.root)
+        if not has_same_weights:
+            notes.result = digest_of_weights(self.export.recipe.root)
         if objects:
             notes.optimizer = (notes.optimizer or {}) | objects.notes()
         notes.write(self.folder)
 
     def metrics(self) -> dict[str, Any]:
-        directory = self.run.directory
-        file = self.export.options.get("metrics", directory / "metrics.jsonl")
-        return read_metrics(Path(file)) | {"run_dir": os.fspath(directory)}
+        return self._metrics.read() | {"run_dir": os.fspath(self.run.directory)}
 
-
-def _time_of_weights(folder: Path) -> int | None:
-    file = folder / PARAMETERS
-    return file.stat().st_mtime_ns if file.exists() else None
+    @functools.cached_property
+    def _metrics(self) -> MetricsFile:
+        return MetricsFile(self._output("metrics", "metrics.jsonl"))

@@ -16,6 +16,7 @@ import safetensors.torch
 from ..digests import digest_of
 from ..errors import InputError
 from ..exporting.snapshot import Snapshot, paths_in
+from ..lines import Routine
 from ..rehearsal.outcome import Tensors
 from . import plateau
 from .optimizers import Group, check, count_updates, groups_of, is_state
@@ -244,7 +245,7 @@ class Optimization:
             if each.is_plateau:
                 continue
             unit = "epoch" if each.counts_epochs else "step"
-            yield (
+            yield Routine(
                 f"schedule  {each.name} after each {unit}: the rate goes from "
                 f"{rates[0]:.3g} to {rates[-1]:.3g}, and is at most {max(rates):.3g}"
             )

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 
 from ..errors import InputError
+from ..lines import Routine
 from ..text.labels import IGNORE_INDEX
 from ..workers import fields
 from ..workers.loader_rows import Padding
@@ -96,7 +97,7 @@ class Lengths:
             for path, (shape, fill, is_left) in self.paddings[0].items()
         ]
         if parts:
-            yield f"padding   {', '.join(parts)}"
+            yield Routine(f"padding   {', '.join(parts)}")
 
     def _check_names(self) -> None:
         known = [_key_of(path) for path in self._first]

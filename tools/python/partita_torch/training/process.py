@@ -35,6 +35,10 @@ class Terminated(SystemExit):
         super().__init__(128 + signal.SIGTERM)
 
 
+class RunError(RuntimeError):
+    """`partita train` has failed."""
+
+
 def _lines_of(
     pipe: IO[str], meanwhile: Callable[[], None] | None
 ) -> Iterator[str]:
@@ -103,10 +107,11 @@ def run_training(
     Raises:
         KeyboardInterrupt, Terminated: The run has stopped, and has saved what
             it could.
-        RuntimeError: The run has failed.
+        RunError: The run has failed.
     """
     # Only this process gets a terminal's Ctrl-C, so that it counts once.
     with (
+        driver.ErrorReport() as errors,
         subprocess.Popen(
             driver.command_line(["train", *words], options),
             stdin=subprocess.PIPE,
@@ -114,7 +119,7 @@ def run_training(
             stderr=subprocess.STDOUT,
             encoding="utf-8",
             errors="replace",
-            env=_environment(),
+            env=_environment() | errors.variables,
             start_new_session=True,
             preexec_fn=copies.stopping_with_parent(),
         ) as process,
@@ -123,20 +128,17 @@ def run_training(
         assert process.stdin and process.stdout
         process.stdin.write(driver.config_text(options))
         process.stdin.close()
-        errors = ""
         while process.returncode is None:
             try:
                 for line in _lines_of(process.stdout, meanwhile):
                     print(line, end="", flush=True)
-                    errors += line if errors or "error: " in line else ""
                 process.wait()
             except KeyboardInterrupt:
                 process.send_signal(signal.SIGINT)
     if process.returncode == 128 + signal.SIGINT:
         raise KeyboardInterrupt
     if process.returncode not in (0, _PAUSED):
-        raise RuntimeError(
-            driver.error_in(errors)
-            or f"partita train ended with {process.returncode}"
+        raise RunError(
+            errors.text or f"partita train ended with {process.returncode}"
         )
     return process.returncode != _PAUSED

@@ -3,25 +3,25 @@
 """Finds the unfinished run that a call of train() continues."""
 
 import dataclasses
+import functools
 import weakref
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from ..digests import digest_of, digest_of_weights
+from ..digests import digest_of_weights
 from ..driver import Resolved
 from ..rehearsal.passes import digest_of_code
 from .export import Export
-from .runs import Notes, Run
+from .notes import CallFacts, Notes
+from .runs import Run
 
-# Up to version 0.3.0, all options but these told one call from another.
-_NOT_OF_OLD_CALLS = "epochs", "steps", "workers", "quiet", "validation_split"
 # This has the seed of each module's last run.
 _SEEDS: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 
 
 def has_run_as_wrapped(module: Any, options: Mapping[str, Any]) -> bool:
-    """Up to version 0.3.0, a run had the names that a wrapper gives its tensors."""
+    """True if a run has exported the wrapper, whose tensors have other names."""
     name = type(module).__name__
     given = options.get("run_dir")
     return any(
@@ -45,13 +45,8 @@ class Identity:
     resolved: Resolved
 
     def notes(self) -> Notes:
-        export = self.export
-        notes = Notes(self._digests(export.graph)[0], export.graph)
-        notes.has_shapes = export.script.extent.keeps_rest
-        if export.data.batch:
-            lengths = [x[0] for x in export.data.padding.values()]
-            notes.lengths = repr(lengths)
-            notes.code = self._digests(digest_of_code(export.recipe.root))[0]
+        notes = Notes.of(self._facts)
+        notes.has_shapes = self.export.script.extent.keeps_rest
         return notes
 
     def find_run(self) -> Run | None:
@@ -85,9 +80,9 @@ class Identity:
         if "seed" in export.options:
             return int(export.options["seed"])
         if run.notes.call and not export.options.get("restart"):
-            return run.notes.seed or 0
+            return run.notes.seed
         earlier = [x.notes for x in (run, *Run.all_of(export.file.stem))]
-        seeds = [x.seed or 0 for x in earlier if x.result == export.weights]
+        seeds = [x.seed for x in earlier if x.result == export.weights]
         module = export.script.module
         return _SEEDS.get(module, max(seeds, default=-1)) + 1
 
@@ -95,39 +90,36 @@ class Identity:
         _SEEDS[self.export.script.module] = seed
 
     def _has_begun(self, run: Run) -> bool:
-        export, notes, own = self.export, run.notes, self.notes()
-        graph, weights = export.graph, export.weights
-        # Version 0.2.0 took the tensors of a loss for a part of the graph.
-        if notes.seed is None and export.recipe.others:
-            graph = notes.graph
-            weights = digest_of_weights(export.script.module)
-        # Another max_length changes the graph, but not what it trains.
-        if notes.lengths != own.lengths and own.code:
-            code = digest_of_code(export.recipe.root)
-            is_same = notes.code in self._digests(code)
-        else:
-            is_same = notes.call in self._digests(graph)
-        objects = export.script.objects
+        notes, objects = run.notes, self.export.script.objects
         return (
-            (is_same or own.call == notes.first.get("call"))
-            and weights in (notes.start, notes.result, notes.first.get("start"))
+            notes.match(self._facts)
             and (objects.belongs_to(run) if objects else not notes.optimizer)
             and not run.is_finished()
         )
 
-    def _digests(self, graph: str) -> list[str]:
-        """Returns the digest of the call, and the one that 0.3.0 gave it."""
-        options, given = self.export.options, self.resolved.values
-        telling = options.keys() & self.resolved.mathematical
+    @functools.cached_property
+    def _facts(self) -> CallFacts:
+        export = self.export
+        options, given = export.options, self.resolved.values
         added = {k: x for k, x in options.items() if given.get(k) != x}
-        old = {**self.keywords, **added}
+        keywords = {**self.keywords, **added}
         for key in given.keys() - options.keys():
-            old.pop(key, None)
-        facts = self.export.data.facts()
-        return [
-            digest_of([graph, repr(sorted(each)), *facts])
-            for each in (
-                [(key, str(options[key])) for key in telling],
-                [x for x in old.items() if x[0] not in _NOT_OF_OLD_CALLS],
+            keywords.pop(key, None)
+        telling = options.keys() & self.resolved.mathematical
+        facts = CallFacts(
+            graph=export.graph,
+            code=None,
+            weights=export.weights,
+            lengths=None,
+            data=list(export.data.facts()),
+            options={key: options[key] for key in telling},
+            keywords=keywords,
+        )
+        if export.data.batch:
+            facts.code = digest_of_code(export.recipe.root)
+            facts.lengths = repr([x[0] for x in export.data.padding.values()])
+        if export.recipe.others:
+            facts.weights_without_loss = functools.partial(
+                digest_of_weights, export.script.module
             )
-        ]
+        return facts

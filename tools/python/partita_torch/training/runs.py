@@ -3,86 +3,34 @@
 """Chooses the run directory of a call of train(), and reads its results.
 
 `partita train` owns the directory. A call adds only a folder of its own inputs,
-and the run's config.yaml names that once the command has accepted the call.
+and the command records that folder once it has accepted the call.
+docs/internals/runs.md describes the states of both.
 """
 
 import contextlib
-import dataclasses
 import fcntl
-import functools
 import itertools
 import json
+import os
 import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from .. import driver
 from ..errors import InputError
+from ..status import Status, read_record
+from .notes import (
+    CALL,
+    CHANGES,
+    INPUTS,
+    NOTES,
+    Notes,
+    accepted_call,
+    recorded_call,
+)
 
-_PREFIX, CHANGES = "call-", "changes-"
 _SECONDS_TO_SAVE = 20
-
-
-def _text_of(path: Path) -> str:
-    try:
-        return path.read_text()
-    except (OSError, ValueError):
-        return ""
-
-
-def _read(path: Path) -> dict[str, Any]:
-    try:
-        return dict(json.loads(_text_of(path)))
-    except ValueError:
-        return {}
-
-
-@dataclasses.dataclass
-class Notes:
-    """Are what a call leaves in its folder. Most are digests."""
-
-    # These identify the call, its graph, and the call with other padded lengths.
-    call: str = ""
-    graph: str = ""
-    code: str | None = None
-    lengths: str | None = None
-    # These are of the weights in the export, and of those that the module got back.
-    start: str = ""
-    result: str = ""
-    # The export is in the folder of this name, and was made after so many steps.
-    model: str = ""
-    model_step: int = 0
-    # Up to version 0.3.0, a run had one shape, and filled its short batches up.
-    has_shapes: bool = False
-    # Version 0.2.0 had none.
-    seed: int | None = None
-    optimizer: dict[str, Any] | None = None
-    # This folder has what callbacks have changed. A new process of the script
-    # arrives without that, and so with the `call` and the `start` in `first`.
-    changes: str = ""
-    first: dict[str, str] = dataclasses.field(default_factory=dict)
-
-    @staticmethod
-    def read(folder: Path) -> "Notes":
-        known = {each.name for each in dataclasses.fields(Notes)}
-        found = _read(folder / "call.json")
-        return Notes(**{key: found[key] for key in known & found.keys()})
-
-    def write(self, folder: Path) -> None:
-        (folder / "call.new").write_text(json.dumps(vars(self)))
-        (folder / "call.new").replace(folder / "call.json")
-
-
-@functools.lru_cache(maxsize=64)
-def _data_of(config: Path, _text: str) -> Path:
-    """Returns the --data of a run. Its text is an argument for the cache."""
-    with contextlib.suppress(InputError):
-        return Path(
-            driver.read_words([], {"config": config})[0].get("data", "")
-        )
-    return Path()
 
 
 class Run:
@@ -90,7 +38,7 @@ class Run:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self._inputs = directory / "inputs"
+        self._inputs = directory / INPUTS
 
     @property
     def notes(self) -> Notes:
@@ -98,17 +46,7 @@ class Run:
 
     def accepted(self) -> Path:
         """Returns the folder of the last call that the run has accepted."""
-        config = self.directory / "config.yaml"
-        if text := _text_of(config):
-            name = _data_of(config.absolute(), text).parent.name
-            if name.startswith(_PREFIX):
-                return self._inputs / name
-        # The config may be the user's own. Version 0.2.0 had no folder per call.
-        calls = self._inputs.glob(f"{_PREFIX}*/call.json")
-        ended = [each for each in calls if Notes.read(each.parent).result]
-        if not ended:
-            return self._inputs
-        return max(ended, key=lambda each: each.stat().st_mtime).parent
+        return self._inputs / accepted_call(self.directory)
 
     def wait_until_idle(self) -> None:
         """The run of a script that was killed goes on until it has saved."""
@@ -123,9 +61,7 @@ class Run:
                 time.sleep(0.1)
 
     def is_finished(self) -> bool:
-        return (
-            _read(self.directory / "status.json").get("outcome") == "finished"
-        )
+        return Status.read(self.directory / "status.json").outcome == "finished"
 
     def last_checkpoint(self, folder: Any = None) -> Path | None:
         """`folder` is that of the option `checkpoint`, if it is given."""
@@ -133,31 +69,56 @@ class Run:
             "step-*[0-9]"
         )
         # In a bucket, a killed run may leave a folder without a valid index.
-        found = (each for each in steps if _read(each / "index.json"))
+        found = (each for each in steps if read_record(each / "index.json"))
         return max(found, key=lambda x: (len(x.name), x.name), default=None)
 
     def folder_of(self, name: str) -> Path:
         return self._inputs / name
 
+    def folder_to_change(self, name: str) -> Path:
+        """Returns a folder of the notes in which a call will delete files."""
+        if (folder := self.folder_of(name)).is_symlink():
+            raise InputError(
+                f"'{folder}' is a link, expected the folder that the run has "
+                "made; copy its files there, or begin anew with restart=True"
+            )
+        return folder
+
     @contextlib.contextmanager
     def offering(self, scratch: Path) -> Iterator[Path]:
         """Moves a call's files into the run, and removes those that it drops."""
         before = self._needed()
-        folder = self._inputs / (_PREFIX + scratch.name.rpartition("-")[2])
+        folder = self._inputs / (CALL + scratch.name.rpartition("-")[2])
         folder.mkdir(parents=True)
         try:
             for file in list(scratch.iterdir()):
                 file.replace(folder / file.name)
             yield folder
         finally:
-            configs = self.directory.glob("earlier/*/config.yaml")
-            named = "".join(map(_text_of, configs))
-            for name in {*before, folder.name} - self._needed():
-                if name.startswith((_PREFIX, CHANGES)) and name not in named:
-                    shutil.rmtree(self._inputs / name, ignore_errors=True)
+            needed = self._needed()
+            if folder.name not in needed:
+                shutil.rmtree(folder, ignore_errors=True)
+            self._remove_unless_archived(before - needed)
 
     def _needed(self) -> set[str]:
-        return {self.accepted().name, self.notes.model, self.notes.changes}
+        return self._needed_by(accepted_call(self.directory))
+
+    def _needed_by(self, call: str) -> set[str]:
+        notes = Notes.read(self._inputs / call)
+        return {call, notes.model, notes.changes} - {""}
+
+    def _remove_unless_archived(self, names: set[str]) -> None:
+        """The runs that --restart has moved to `earlier` keep their inputs here."""
+        for earlier in self.directory.glob("earlier/*") if names else ():
+            call = recorded_call(earlier)
+            if call is None and (earlier / "config.yaml").exists():
+                return
+            names = names - self._needed_by(call) if call else names
+        for name in names:
+            folder = self._inputs / name
+            is_own = name.startswith(CHANGES) or (folder / NOTES).is_file()
+            if is_own and not folder.is_symlink():
+                shutil.rmtree(folder, ignore_errors=True)
 
     @staticmethod
     def all_of(name: str) -> list["Run"]:
@@ -178,17 +139,23 @@ class Run:
         finally:
             signs = "config.yaml", "checkpoints/step-*", "weights/*"
             if not any(any(directory.glob(each)) for each in signs):
-                shutil.rmtree(directory, ignore_errors=True)
+                _give_up(directory)
+
+
+def _give_up(directory: Path) -> None:
+    """Removes what a refused start has left. Files of others keep the directory."""
+    lock = directory / ".partita/lock"
+    with contextlib.suppress(OSError):
+        if lock.exists():
+            # This fails if another start has taken the directory meanwhile.
+            with lock.open() as file:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            shutil.rmtree(lock.parent)
+            (directory / "machine.yaml").unlink(missing_ok=True)
+        for folder, _, _ in os.walk(directory, topdown=False):
+            with contextlib.suppress(OSError):
+                os.rmdir(folder)
 
 
 def index_of(checkpoint: Path) -> dict[str, Any]:
     return dict(json.loads((checkpoint / "index.json").read_text()))
-
-
-def read_metrics(path: Path) -> dict[str, Any]:
-    """Returns the last value of each figure, and all lines as "history"."""
-    lines = path.read_text().splitlines() if path.is_file() else []
-    rows = [json.loads(line) for line in lines]
-    history = [row for row in rows if "training_seconds" not in row]
-    last = {key: value for row in history for key, value in row.items()}
-    return last | {"history": history}

@@ -10,6 +10,7 @@ from torch import nn
 
 from ..devices.host import Placement
 from ..errors import InputError
+from ..lines import Routine
 from .binding import Loss
 from .callbacks import Callbacks
 from .data_loaders import open_data
@@ -80,8 +81,5 @@ class Script:
         )
 
     def say(self, line: str) -> None:
-        is_routine = line.startswith(
-            ("step", "rehearsed", "schedule", "padding", "shapes", "changed")
-        )
-        if not (is_routine and self.options.get("quiet")):
+        if not (isinstance(line, Routine) and self.options.get("quiet")):
             print(line, flush=True)

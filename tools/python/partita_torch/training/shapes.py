@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..errors import InputError
+from ..lines import Routine
 from ..workers.loader_rows import count_batches, rows_in
 from ..workers.loaders import SeededLoader
 from .batches import FieldPath, fields_in
@@ -408,4 +409,4 @@ class ShapeChoice:
                 f"{max(0, 1 - drawn / computed):.0%} of the steps, beside the "
                 "collate function's own"
             )
-        yield f"shapes    {text}"
+        yield Routine(f"shapes    {text}")

@@ -26,6 +26,7 @@ from ..exporting.pipeline.tracer import (
 )
 from ..exporting.pipeline.translation import Translation, translate
 from ..exporting.placeholders import require_weights
+from ..lines import Routine
 from .batches import as_tensor, fields_in, spell
 from .step import Recipe
 
@@ -166,7 +167,8 @@ def soft_cross_entropy(options: dict[str, Any]) -> Any:
 def describe_step(recipe: Recipe, model: ir.Model) -> Iterator[str]:
     """Yields a line for each choice that the user has not spelled out."""
     if not recipe.function:
-        yield f"step      {recipe.binding.describe(recipe.module, recipe.loss)}"
+        binding = recipe.binding.describe(recipe.module, recipe.loss)
+        yield Routine(f"step      {binding}")
     frozen = set(json.loads(model.metadata_props["partita.frozen"]))
     idle = _idle_parameters(recipe)
     for name, other in recipe.others.items():

@@ -20,6 +20,10 @@ class DatasetError(Exception):
     """A Dataset cannot be used; the message says why and what to try."""
 
 
+class UnseenShapeError(DatasetError):
+    """A batch has a shape for which the program has no entry."""
+
+
 @dataclasses.dataclass
 class Input:
     """An input of the model, as the program describes it."""

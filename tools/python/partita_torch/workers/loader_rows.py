@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from . import fields
-from .fields import DatasetError, Input
+from .fields import DatasetError, Input, UnseenShapeError
 from .loaders import SeededLoader
 from .loading import Samples
 
@@ -21,7 +21,6 @@ Arrays = dict[Any, np.ndarray]
 # that goes in front. It is a tuple, so that hosts need no package to unpickle it.
 Padding = tuple[tuple[int, ...], float, bool]
 
-# By these words, train() knows that it has to compile a further shape.
 UNSEEN = "no shape was compiled for it"
 # So many batches stand for a stream without an end.
 ENDLESS = 1 << 36
@@ -210,7 +209,7 @@ class LoaderRows(Samples):
         arrays = padded(arrays_in(batch, self._paths), self._padding)
         for name, shape in self._shapes.items() if self._paths else ():
             if arrays[name].shape[1:] != shape:
-                raise DatasetError(
+                raise UnseenShapeError(
                     f"has rows of {list(arrays[name].shape[1:])} in {name!r}, and batch 0 of "
                     f"{list(shape)}: {UNSEEN}. Give them one shape, or if the step ignores "
                     "padding, the same call with max_length= pads them and goes on"
@@ -224,7 +223,7 @@ class LoaderRows(Samples):
 
     def _check_size(self, rows: int, is_last: bool) -> None:
         if rows > self._rows or (rows < self._rows and not is_last):
-            raise DatasetError(
+            raise UnseenShapeError(
                 f"has {rows} samples, and batch 0 has {self._rows}: {UNSEEN}. "
                 "Give all one size, or compile an --entry for each"
             )

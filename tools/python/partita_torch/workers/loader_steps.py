@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 
 from . import fields
-from .fields import DatasetError, Entry
+from .fields import Entry, UnseenShapeError
 from .loader_rows import (
     ENDLESS,
     UNSEEN,
@@ -226,7 +226,7 @@ class LoaderSteps(LoaderRows):
             return min(fitting, key=cost)
         # This says more if a field is longer than any shape.
         padded(parts[0], self._padding)
-        raise DatasetError(
+        raise UnseenShapeError(
             f"makes a step of {rows} samples from "
             + " and ".join(sorted({fields.describe(x) for x in parts}))
             + f": {UNSEEN}. Compile an --entry of these sizes"

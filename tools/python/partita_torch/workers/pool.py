@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from multiprocessing.connection import Connection
 from typing import Any
 
+from .fields import UnseenShapeError
 from .loading import Samples, explain
 from .processes import Child
 
@@ -36,6 +37,8 @@ class Order:
     is_done: bool = False
     is_dropped: bool = False
     error: str = ""
+    # The program reports this as the cause, and train() then compiles the shape.
+    is_unseen_shape: bool = False
 
 
 class _Worker:
@@ -147,7 +150,8 @@ class Pool:
                 self._replace(worker)
             return
         for i, order in enumerate(worker.tasks.popleft()):
-            self._finish(order, errors.get(i, ""))
+            error, order.is_unseen_shape = errors.get(i, ("", False))
+            self._finish(order, error)
 
     def _replace(self, worker: _Worker) -> None:
         """Fails one sample. The steps before it still need all the others."""
@@ -182,6 +186,6 @@ class Pool:
                         views[dataset, slot] = samples.views(memory, begin)
                     samples.write(number, views[dataset, slot])
                 except BaseException as error:
-                    errors[i] = explain(error)
+                    errors[i] = explain(error), isinstance(error, UnseenShapeError)
             progress[0] = _BETWEEN_SAMPLES
             pipe.send(errors)

@@ -174,7 +174,12 @@ class Server:
         samples = client.wanted.popleft()
         client.taken.append(samples)
         if failed := next((x for x in samples if x.error), None):
-            self._send(client, {"sample": failed.number, "error": failed.error})
+            answer = {
+                "sample": failed.number,
+                "error": failed.error,
+                "is_unseen_shape": failed.is_unseen_shape,
+            }
+            self._send(client, answer)
         else:
             self._send(client, {"slots": [x.slot for x in samples]})
 

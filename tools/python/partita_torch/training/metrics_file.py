@@ -1,0 +1,44 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Reads the metrics of a run while it appends to them."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+
+class MetricsFile:
+    """Parses each line once, since the ranks wait while a callback reads them."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._forget()
+
+    def _forget(self) -> None:
+        self._history: list[dict[str, Any]] = []
+        self._last: dict[str, Any] = {}
+        # This is the last line that was parsed, and the offset of its end.
+        self._line, self._end = b"", 0
+
+    def read(self) -> dict[str, Any]:
+        """Returns the last value of each figure, and all lines as "history"."""
+        if self._path.is_file():
+            self._read_new_lines()
+        # A callback may change the rows that it gets.
+        return self._last | {"history": [*map(dict, self._history)]}
+
+    def _read_new_lines(self) -> None:
+        with self._path.open("rb") as file:
+            file.seek(self._end - len(self._line))
+            # A job that restarts from a checkpoint drops the later lines.
+            if file.read(len(self._line)) != self._line:
+                self._forget()
+                file.seek(0)
+            for line in file:
+                if not line.endswith(b"\n"):
+                    break
+                row = json.loads(line)
+                self._line, self._end = line, self._end + len(line)
+                if "training_seconds" not in row:
+                    self._history.append(row)
+                    self._last |= row
