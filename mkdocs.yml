@@ -114,6 +114,7 @@ nav:
           - docs/internals/planning.md
           - docs/internals/certificate.md
           - docs/internals/runtime.md
+          - docs/internals/runs.md
       - Development:
           - CONTRIBUTING.md
           - docs/internals/extending.md
