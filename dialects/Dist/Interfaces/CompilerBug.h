@@ -13,30 +13,24 @@
 
 namespace partita::dist {
 
-/// This tags the location of an error in which the compiler has caught a fault
-/// of its own. The location prints as the one that it wraps.
-struct CompilerBug {};
-
-inline mlir::InFlightDiagnostic emitCompilerBug(mlir::Location loc) {
-  return mlir::emitError(mlir::OpaqueLoc::get<CompilerBug *>(nullptr, loc));
-}
+/// An error in which the compiler has caught a fault of its own begins with
+/// this argument. It prints nothing, and is recognised by its address. A tag in
+/// the location, as for a refusal, would show in partita-opt's messages.
+inline constexpr char kCompilerBug[] = "";
 
 /// Begins the error for an operation that breaks the contract of a phase.
 inline mlir::InFlightDiagnostic emitContractError(mlir::Operation *op,
                                                   llvm::StringRef phase) {
-  mlir::InFlightDiagnostic error = emitCompilerBug(op->getLoc());
-  error << "contract of the " << phase << " phase: ";
-  if (op->getContext()->shouldPrintOpOnDiagnostic())
-    error.attachNote(op->getLoc())
-        .append("see current operation: ")
-        .appendOp(*op, mlir::OpPrintingFlags().printGenericOpForm());
-  return error;
+  return op->emitError() << kCompilerBug << "contract of the " << phase
+                         << " phase: ";
 }
 
 inline bool isCompilerBug(const mlir::Diagnostic &diagnostic) {
-  auto tagged = mlir::dyn_cast<mlir::OpaqueLoc>(diagnostic.getLocation());
-  return tagged &&
-         tagged.getUnderlyingTypeID() == mlir::TypeID::get<CompilerBug *>();
+  using Kind = mlir::DiagnosticArgument::DiagnosticArgumentKind;
+  llvm::ArrayRef<mlir::DiagnosticArgument> arguments =
+      diagnostic.getArguments();
+  return !arguments.empty() && arguments.front().getKind() == Kind::String &&
+         arguments.front().getAsString().data() == kCompilerBug;
 }
 
 } // namespace partita::dist

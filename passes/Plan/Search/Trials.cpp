@@ -342,10 +342,10 @@ void Trials::reportBug(const Candidate &candidate, const Lowered &lowered) {
   if (lowered.error.empty() || lowered.isRefused || isShortened ||
       std::exchange(hasBug, true))
     return;
-  InFlightDiagnostic error = dist::emitCompilerBug(
-      lowered.location.value_or(UnknownLoc::get(context)));
-  error << "compiler bug: the candidate '" << candidate.name << "' on "
-        << candidate.gridText() << " cannot be compiled: " << lowered.error
+  InFlightDiagnostic error = emitErrorAt(lowered);
+  error << dist::kCompilerBug << "compiler bug: the candidate '"
+        << candidate.name << "' on " << candidate.gridText()
+        << " cannot be compiled: " << lowered.error
         << "; please report it, and pass --search off or --grid meanwhile";
   Diagnostic &note = error.attachNote(UnknownLoc::get(context));
   SmallString<128> path;
