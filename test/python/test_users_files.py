@@ -103,3 +103,12 @@ def test_examples_are_not_copied_through_a_dangling_link():
     Path("examples/chats.yaml").symlink_to("../elsewhere")
     assert "kept 1" in command("examples examples")
     assert not Path("elsewhere").exists()
+
+
+def test_a_link_under_a_chosen_name_is_replaced():
+    Path("cached").write_text("pristine")
+    Path("labels.npy").symlink_to("cached")
+    with staged(Path(), follows_links=False) as scratch:
+        (scratch / "labels.npy").write_text("new")
+    assert Path("labels.npy").read_text() == "new"
+    assert Path("cached").read_text() == "pristine"

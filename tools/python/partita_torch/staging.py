@@ -21,15 +21,15 @@ def is_stream(path: Path) -> bool:
     return path.is_symlink() and path.parent in (Path("/dev"), Path("/dev/fd"))
 
 
-def _move_into(scratch: Path, folder: Path) -> None:
+def _move_into(scratch: Path, folder: Path, follows_links: bool) -> None:
     for file in list(scratch.iterdir()):
         target = folder / file.name
         if file.is_dir() and target.is_dir():
-            _move_into(file, target)
+            _move_into(file, target, follows_links)
         elif file.is_file() and is_stream(target):
             with file.open("rb") as source, target.open("wb") as stream:
                 shutil.copyfileobj(source, stream)
-        elif target.is_symlink():
+        elif follows_links and target.is_symlink():
             # The link stays, and may lead to another file system.
             real = Path(os.path.realpath(target))
             with scratch_in(real.parent) as near:
@@ -54,11 +54,13 @@ def scratch_in(folder: Path) -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def staged(folder: Path) -> Iterator[Path]:
+def staged(folder: Path, follows_links: bool = True) -> Iterator[Path]:
     """Yields a scratch folder whose files move into `folder` on success.
 
-    A file is written through a device, a pipe or a link of its name.
+    A file is written through a device, a pipe or a link of its name. Where
+    Partita has chosen the names, a link may lead into a cache, and must be
+    replaced instead.
     """
     with scratch_in(folder) as scratch:
         yield scratch
-        _move_into(scratch, folder)
+        _move_into(scratch, folder, follows_links)

@@ -39,7 +39,7 @@ def write_side_files(tensors: list[StoredTensor], model: Path) -> list[Path]:
             folder = model.with_name(beside[0])
             folder.mkdir(exist_ok=True)
             write = four_bit.write_gathered if tensor.encoding else _write
-            with staged(folder) as scratch:
+            with staged(folder, follows_links=False) as scratch:
                 write(tensor, scratch / file)
             folders.add(folder)
     return sorted(folders)

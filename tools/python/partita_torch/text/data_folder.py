@@ -148,7 +148,10 @@ def write_data_folder(request: Request) -> Summary:
     own_files.refuse_foreign_files(
         request.output, bool(request.validation_split), bool(request.max_images)
     )
-    with staged(request.output) as scratch, contextlib.ExitStack() as files:
+    with (
+        staged(request.output, follows_links=False) as scratch,
+        contextlib.ExitStack() as files,
+    ):
         subsets = {"": stream}
         if share := request.validation_split:
             parts = split_stream(stream, share, scratch)
