@@ -93,7 +93,7 @@ void partita::removePath(const std::string &path) {
       removePath(each);
   fs::remove(path, error);
   // Mountpoint for S3 removes no folder, but forgets one that is empty.
-  if (error && !(isTree && isOnFuse(path)))
+  if (error && !((isTree || !fileExists(path)) && isOnFuse(path)))
     throw Error("cannot remove '" + path + "': " + error.message());
 }
 
