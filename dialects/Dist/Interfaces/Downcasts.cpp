@@ -84,13 +84,25 @@ DenseSet<Value> valuesSentInBf16(func::FuncOp function) {
 }
 
 static bool isSumOfHalves(Value value) {
-  Operation *op = value.getDefiningOp();
-  if (isa_and_nonnull<nn::AddOp, nn::ReshapeOp, nn::TransposeOp>(op))
-    return llvm::all_of(llvm::reverse(op->getOperands()), isSumOfHalves);
-  auto matmul = dyn_cast_or_null<nn::MatmulOp>(op);
-  return matmul && matmul.getWide() && !matmul.getTransposeA() &&
-         nn::shapeOf(matmul.getA()).size() > 2 &&
-         nn::shapeOf(matmul.getB()).size() == 2;
+  // A term may be reached on many paths.
+  SmallVector<Value> pending = {value};
+  llvm::SmallDenseSet<Value> seen;
+  while (!pending.empty()) {
+    Value term = pending.pop_back_val();
+    if (!seen.insert(term).second)
+      continue;
+    Operation *op = term.getDefiningOp();
+    if (isa_and_nonnull<nn::AddOp, nn::ReshapeOp, nn::TransposeOp>(op)) {
+      llvm::append_range(pending, op->getOperands());
+      continue;
+    }
+    auto matmul = dyn_cast_or_null<nn::MatmulOp>(op);
+    if (!matmul || !matmul.getWide() || matmul.getTransposeA() ||
+        nn::shapeOf(matmul.getA()).size() <= 2 ||
+        nn::shapeOf(matmul.getB()).size() != 2)
+      return false;
+  }
+  return true;
 }
 
 bool isScatteredInHalves(Value value) {

@@ -239,11 +239,33 @@ private:
     }
   }
 
+  /// An operation that has its split, and whose operands are being made.
+  struct Application {
+    Operation *op;
+    nn::IterationSpace space;
+    SplitAttr split;
+    /// The layouts that its operands had at first, and what follows from them.
+    SmallVector<LayoutAttr> before;
+    OpLayouts derived;
+    unsigned nextOperand = 0;
+  };
+  /// A chain of open values may be too long for recursion, so the operations
+  /// that wait for their operands form a stack.
+  using Applications = std::vector<Application>;
+
   /// Gives `op` its split, makes its open operands accordingly and notes the
   /// layouts of its results.
   void apply(Operation *op, const nn::IterationSpace &space, SplitAttr split) {
+    Applications pending;
+    beginApplying(op, space, split, pending);
+    complete(pending);
+  }
+
+  void beginApplying(Operation *op, const nn::IterationSpace &space,
+                     SplitAttr split, Applications &pending) {
     if (addsBiasAfterwards(op, split)) {
       Operation *sum = plan::separateBias(cast<nn::ConvOp>(op));
+      generated.erase(op->getResult(0));
       Operation *bias = sum->getOperand(1).getDefiningOp();
       apply(op, cast<nn::ConvOp>(op).getIterationSpace(), split);
       visit(bias);
@@ -255,15 +277,25 @@ private:
       gradients.note(op, split);
     }
     SmallVector<LayoutAttr> before = operandLayouts(op);
-    OpLayouts derived = deriveLayouts(op, space, gridAttr, split, before);
-    for (auto [i, want] : llvm::enumerate(derived.operands))
-      demand(op, i, want);
-    if (SmallVector<LayoutAttr> after = operandLayouts(op); after != before)
-      derived = deriveLayouts(op, space, gridAttr, split, after);
-    // Partial values are combined where they are first needed whole.
-    for (auto [result, layout] : llvm::zip(op->getResults(), derived.results))
-      layouts[result] = withoutPartial(layout);
-    notePartialAxes(op, derived);
+    pending.push_back({op, space, split, before,
+                       deriveLayouts(op, space, gridAttr, split, before)});
+  }
+
+  void complete(Applications &pending) {
+    while (!pending.empty()) {
+      auto &[op, space, split, before, derived, nextOperand] = pending.back();
+      if (unsigned i = nextOperand++; i < derived.operands.size()) {
+        demand(op, i, derived.operands[i], pending);
+        continue;
+      }
+      if (SmallVector<LayoutAttr> after = operandLayouts(op); after != before)
+        derived = deriveLayouts(op, space, gridAttr, split, after);
+      // Partial values are combined where they are first needed whole.
+      for (auto [result, layout] : llvm::zip(op->getResults(), derived.results))
+        layouts[result] = withoutPartial(layout);
+      notePartialAxes(op, derived);
+      pending.pop_back();
+    }
   }
 
   bool passesPartialSumsOn(Operation *op) const {
@@ -322,11 +354,32 @@ private:
 
   /// Whether `value` is made of constants alone, so that everybody can have a
   /// copy of its own.
-  static bool isGenerated(Value value) {
-    Operation *op = value.getDefiningOp();
-    if (!op || isa<nn::ReadOp>(op) || !canStayOpen(op))
-      return false;
-    return llvm::all_of(op->getOperands(), isGenerated);
+  bool isGenerated(Value value) {
+    // A chain of operations may be too long for recursion.
+    SmallVector<Value> pending = {value};
+    while (!pending.empty()) {
+      Value last = pending.back();
+      if (generated.contains(last)) {
+        pending.pop_back();
+        continue;
+      }
+      Operation *op = last.getDefiningOp();
+      if (!op || isa<nn::ReadOp>(op) || !canStayOpen(op)) {
+        generated[last] = false;
+        continue;
+      }
+      size_t before = pending.size();
+      for (Value operand : op->getOperands())
+        if (!generated.contains(operand))
+          pending.push_back(operand);
+      if (pending.size() > before)
+        continue;
+      bool isOfConstants = llvm::all_of(op->getOperands(), [&](Value operand) {
+        return generated.at(operand);
+      });
+      generated[last] = isOfConstants;
+    }
+    return generated.at(value);
   }
 
   /// True if a rank can broadcast its own shard of `value`, as for the gradient
@@ -340,7 +393,8 @@ private:
 
   /// Makes operand `i` of `user` so that it lies as `want` says, if that is
   /// still open.
-  void demand(Operation *user, unsigned i, LayoutAttr want) {
+  void demand(Operation *user, unsigned i, LayoutAttr want,
+              Applications &pending) {
     Value value = user->getOperand(i);
     want = tilingOf(gridAttr, want, nn::tensorType(value));
     if (!isOpen(value)) {
@@ -353,7 +407,7 @@ private:
       if (!isOpen(value))
         return;
     }
-    make(value, want);
+    beginMaking(value, want, pending);
   }
 
   /// Returns a copy of `value` for the layout `want`.
@@ -370,6 +424,12 @@ private:
   }
 
   void make(Value value, LayoutAttr want) {
+    Applications pending;
+    beginMaking(value, want, pending);
+    complete(pending);
+  }
+
+  void beginMaking(Value value, LayoutAttr want, Applications &pending) {
     Operation *producer = value.getDefiningOp();
     if (!producer || isa<nn::ReadOp>(producer)) {
       fix(value, want);
@@ -378,7 +438,8 @@ private:
     nn::IterationSpace space =
         cast<nn::PartitionableOp>(producer).getIterationSpace();
     Cuts cuts = splitProducing(space, toLayout(gridAttr, want).dims);
-    apply(producer, space, makeSplit(context, gridAttr, space, cuts));
+    beginApplying(producer, space, makeSplit(context, gridAttr, space, cuts),
+                  pending);
   }
 
   void settle(Value value) {
@@ -400,6 +461,8 @@ private:
   llvm::DenseMap<Value, LayoutAttr> layouts;
   llvm::DenseMap<Value, std::vector<int>> partialAxes;
   llvm::DenseMap<std::pair<Value, Attribute>, Value> copies;
+  /// The answers of isGenerated so far.
+  llvm::DenseMap<Value, bool> generated;
 };
 
 struct PropagateSplitsPass
