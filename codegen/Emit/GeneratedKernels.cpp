@@ -362,17 +362,16 @@ GeneratedKernel &GeneratedKernels::find(GeneratedKernel kernel, StringRef key,
                         (kernel.isNarrow ? "n" : "w") +
                         (kernel.isInFours ? "4" : "1");
   bool hasFewRows = kernel.hasFewRows;
-  auto it = llvm::find(keys, fullKey);
-  if (it == keys.end()) {
+  auto &[known, nodes] = byKey[fullKey];
+  if (!known) {
     kernel.name = names.make(title);
     kernels.push_back(std::make_unique<GeneratedKernel>(std::move(kernel)));
-    keys.push_back(fullKey);
-    it = std::prev(keys.end());
+    known = kernels.back().get();
   }
-  GeneratedKernel &found = *kernels[it - keys.begin()];
+  GeneratedKernel &found = *known;
   found.hasFewRows |= hasFewRows;
   for (StringRef node : nodeNames(launch.loc()))
-    if (!llvm::is_contained(found.usedBy, node))
+    if (nodes.insert(node).second)
       found.usedBy.push_back(node.str());
   return found;
 }

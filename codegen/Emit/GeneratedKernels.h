@@ -18,6 +18,7 @@
 #include "codegen/Emit/Numbers.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Emit/Schedule.h"
+#include "llvm/ADT/StringSet.h"
 
 #include <functional>
 #include <memory>
@@ -152,7 +153,8 @@ private:
                         llvm::ArrayRef<Number> sizes, Names &names);
 
   std::vector<std::unique_ptr<GeneratedKernel>> kernels;
-  std::vector<std::string> keys;
+  /// For each key, its kernel and the nodes that are in its `usedBy`.
+  llvm::StringMap<std::pair<GeneratedKernel *, llvm::StringSet<>>> byKey;
   /// The variables of per-step scalars, by the definitions of all of a formula.
   llvm::StringMap<std::vector<std::string>> scalarNames;
 };

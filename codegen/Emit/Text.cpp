@@ -156,7 +156,8 @@ std::string Names::make(StringRef text, StringRef suffix, StringRef fallback) {
     return base;
   // "fc1" gives fc1_2: no camel case contains an underscore, so that numbers
   // cannot collide with other names.
-  for (unsigned number = 2;; ++number) {
+  for (unsigned &number = nextNumbers.try_emplace(base, 2).first->second;;
+       ++number) {
     std::string candidate = base + "_" + std::to_string(number);
     if (taken.insert(candidate).second)
       return candidate;

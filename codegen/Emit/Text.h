@@ -66,6 +66,8 @@ public:
 
 private:
   llvm::StringSet<> taken;
+  /// For each name, a number below which all numbered forms are taken.
+  llvm::StringMap<unsigned> nextNumbers;
 };
 
 /// Prints `head` + items joined by ", " + `tail`, broken after commas so that

@@ -19,6 +19,7 @@
 #include "passes/Train/HyperparameterOptions.h"
 #include "passes/Train/OptimizerChoice.h"
 #include "passes/Train/Passes.h"
+#include "llvm/ADT/MapVector.h"
 
 using namespace mlir;
 using namespace partita;
@@ -33,13 +34,6 @@ namespace {
 
 bool isFloat(Value value) {
   return isa<FloatType>(tensorType(value).getElementType());
-}
-
-bool isSumOfMatmuls(Value value) {
-  Operation *op = value.getDefiningOp();
-  while (isa_and_nonnull<ReshapeOp, TransposeOp, AddOp>(op))
-    op = op->getOperand(0).getDefiningOp();
-  return isa_and_nonnull<MatmulOp, RoutedMatmulOp>(op);
 }
 
 /// Returns the operands to which `op` can pass gradients.
@@ -78,18 +72,18 @@ public:
   }
 
   /// Parameters with a gradient, in the order in which it became ready.
-  ArrayRef<std::pair<StringAttr, Value>> getParameterGradients() const {
+  const llvm::MapVector<StringAttr, Value> &getParameterGradients() const {
     return parameterGradients;
   }
 
 private:
   /// Values that a parameter reaches through floating-point tensors.
   void markDependents() {
+    SymbolTable symbols(step->getParentOp());
     for (Operation &op : step.front()) {
       bool depends = false;
       if (auto read = dyn_cast<ReadOp>(op)) {
-        auto variable = SymbolTable::lookupNearestSymbolFrom<VariableOp>(
-            read, read.getVariableAttr());
+        auto variable = symbols.lookup<VariableOp>(read.getVariable());
         depends = variable && variable.getRole() == Role::parameter;
       } else if (!isa<StopGradientOp>(op)) {
         depends = llvm::any_of(inputsOf(&op), [&](Value operand) {
@@ -136,6 +130,20 @@ private:
     return success();
   }
 
+  bool isSumOfMatmuls(Value value) {
+    // The sum for a weight of an unrolled loop has a term for each iteration,
+    // so the search ends at the first value for which the answer is known.
+    Value first = value;
+    while (
+        !sumsOfMatmuls.contains(first) &&
+        isa_and_nonnull<ReshapeOp, TransposeOp, AddOp>(first.getDefiningOp()))
+      first = first.getDefiningOp()->getOperand(0);
+    bool isSum =
+        sumsOfMatmuls.lookup(first) ||
+        isa_and_nonnull<MatmulOp, RoutedMatmulOp>(first.getDefiningOp());
+    return sumsOfMatmuls[value] = isSum;
+  }
+
   void accumulate(OpBuilder &builder, Value value, Value gradient) {
     Value &sum = gradients[value];
     // Under tensor parallelism matmuls give partial sums. Added to each other
@@ -154,12 +162,9 @@ private:
   /// Several reads of one variable share one gradient.
   void addParameterGradient(OpBuilder &builder, ReadOp read, Value gradient) {
     StringAttr name = read.getVariableAttr().getAttr();
-    for (auto &[known, sum] : parameterGradients)
-      if (known == name) {
-        sum = builder.create<AddOp>(gradient.getLoc(), sum, gradient);
-        return;
-      }
-    parameterGradients.emplace_back(name, gradient);
+    Value &sum = parameterGradients[name];
+    sum = sum ? builder.create<AddOp>(gradient.getLoc(), sum, gradient)
+              : gradient;
   }
 
   LogicalResult refuseConstantLoss() {
@@ -198,7 +203,8 @@ private:
   CustomGradients customGradients;
   llvm::DenseSet<Value> dependents;
   llvm::DenseMap<Value, Value> gradients;
-  SmallVector<std::pair<StringAttr, Value>> parameterGradients;
+  llvm::DenseMap<Value, bool> sumsOfMatmuls;
+  llvm::MapVector<StringAttr, Value> parameterGradients;
 };
 
 struct BuildGradientsPass
@@ -235,6 +241,7 @@ struct BuildGradientsPass
         chooseOptimizers(module, {chosen, hyperparameters.get()}, *groups);
     if (failed(choices))
       return signalPassFailure();
+    symbols.emplace(module);
     FlatSymbolRefAttr scale;
     if (lossScale != 0.0)
       scale = addScaling(module);
@@ -244,7 +251,7 @@ struct BuildGradientsPass
     PassBuilder builder(step.front().getTerminator(), nn::Pass::update);
     SmallVector<Attribute> directed;
     for (auto [name, gradient] : sweep.getParameterGradients()) {
-      auto parameter = module.lookupSymbol<VariableOp>(name);
+      auto parameter = symbols->lookup<VariableOp>(name);
       const OptimizerChoice &own = (*choices)[parameter];
       buildUpdate(builder, parameter.getLoc(), own.optimizer->name,
                   own.optimizer->toAttributes(&getContext(), own.given),
@@ -296,12 +303,13 @@ private:
                                 std::string name, RankedTensorType type,
                                 double value, Attribute savedShape = {}) {
     // A model may use the name already.
-    while (getOperation().lookupSymbol(name))
+    while (symbols->lookup(name))
       name += "_";
     auto variable = builder.create<VariableOp>(
         loc, name, Role::optimizer, type,
         DenseElementsAttr::get(
             type, builder.getFloatAttr(type.getElementType(), value)));
+    symbols->insert(variable);
     if (savedShape)
       variable->setAttr(kSavedShapeAttr, savedShape);
     return FlatSymbolRefAttr::get(&getContext(), name);
@@ -327,13 +335,8 @@ private:
     constexpr int64_t kMostNamed = 8;
     int64_t unreached = 0;
     for (auto variable : module.getOps<VariableOp>()) {
-      if (variable.getRole() != Role::parameter)
-        continue;
-      bool reached =
-          llvm::any_of(sweep.getParameterGradients(), [&](const auto &entry) {
-            return entry.first == variable.getSymNameAttr();
-          });
-      if (reached)
+      if (variable.getRole() != Role::parameter ||
+          sweep.getParameterGradients().contains(variable.getSymNameAttr()))
         continue;
       if (variable->hasAttr(kWrittenAttr)) {
         variable.setRole(Role::state);
@@ -369,6 +372,7 @@ private:
 
   /// What updates multiply gradients by, where the loss is scaled.
   FlatSymbolRefAttr unscale;
+  std::optional<SymbolTable> symbols;
 };
 
 } // namespace

@@ -416,6 +416,7 @@ private:
       return variable ? variable.getTensorType().getElementTypeBitWidth() / 8.0
                       : sizeof(float);
     };
+    std::vector<int> values = firstReadsOfVariables();
     for (mlir::Operation *update : updates) {
       Parameter made;
       made.name = nn::updatedVariable(update).str();
@@ -431,31 +432,34 @@ private:
       auto variable = variables.find(made.name);
       if (variable == variables.end())
         continue;
-      for (auto [i, tensor] : llvm::enumerate(graph.tensors))
-        if (tensor.variable == variable->second) {
-          made.value = int(i);
-          break;
-        }
+      made.value = values[variable->second];
       if (mlir::Operation *matmul = dist::gradientMatmulOf(update))
         made.product =
             graph.tensors[numbers.lookup(matmul->getResult(0))].producer;
       graph.parameters.push_back(std::move(made));
     }
-    for (const Operation &operation : graph.operations) {
-      if (operation.anchor < 0)
-        continue;
-      for (int operand : operation.operands)
-        for (Parameter &parameter : graph.parameters)
-          if (parameter.value == operand && parameter.anchor < 0)
-            parameter.anchor = operation.anchor;
-    }
+    llvm::DenseMap<int, int> firstAnchors;
+    for (const Operation &operation : graph.operations)
+      if (operation.anchor >= 0)
+        for (int operand : operation.operands)
+          firstAnchors.try_emplace(operand, operation.anchor);
+    for (Parameter &parameter : graph.parameters)
+      if (auto it = firstAnchors.find(parameter.value);
+          it != firstAnchors.end())
+        parameter.anchor = it->second;
   }
 
-  void findFrozen() {
+  /// Returns, for each variable, the tensor of its first read.
+  std::vector<int> firstReadsOfVariables() const {
     std::vector<int> values(variables.size(), -1);
     for (auto [i, tensor] : llvm::enumerate(graph.tensors))
       if (tensor.variable >= 0 && values[tensor.variable] < 0)
         values[tensor.variable] = int(i);
+    return values;
+  }
+
+  void findFrozen() {
+    std::vector<int> values = firstReadsOfVariables();
     for (auto variable :
          step->getParentOfType<ModuleOp>().getOps<nn::VariableOp>())
       if (auto it = variables.find(variable.getSymName().str());
