@@ -11,11 +11,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Positions.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "mlir/IR/IRMapping.h"
 #include "passes/Fuse/Passes.h"
 
 using namespace mlir;
@@ -31,6 +31,10 @@ namespace {
 
 /// More operands than this make one loop slow and hard to read.
 constexpr size_t kMaxOperands = 12;
+
+/// A longer chain is divided into several loops. A join takes time in
+/// proportion to the loop's length, and a C++ compiler takes more than that.
+constexpr size_t kMaxJoined = 512;
 
 bool isScalarConstant(Value value) {
   auto constant = value.getDefiningOp<ConstantOp>();
@@ -99,39 +103,41 @@ FusedOp wrap(Operation *op) {
   return fused;
 }
 
-/// The order of a block's operations. A block's own is renumbered after most
-/// joins, which takes quadratic time.
-class Positions {
+/// The order of a block's operations, and where its variables are assigned.
+class BlockOrder : public Positions {
 public:
-  explicit Positions(Block &block) {
-    for (auto [i, op] : llvm::enumerate(block))
-      numbers[&op] = i;
+  explicit BlockOrder(Block &block) : Positions(block) {
+    for (AssignOp assign : block.getOps<AssignOp>())
+      assigns[assign.getVariable()].push_back(assign);
   }
 
-  size_t &operator[](Operation *op) { return numbers[op]; }
-  bool isBefore(Operation *a, Operation *b) const {
-    return numbers.at(a) < numbers.at(b);
+  bool isAssignedBetween(StringRef variable, Operation *a, Operation *b) const {
+    auto found = assigns.find(variable);
+    if (found == assigns.end())
+      return false;
+    auto next = llvm::partition_point(
+        found->second, [&](Operation *assign) { return isBefore(assign, a); });
+    return next != found->second.end() && isBefore(*next, b);
   }
 
 private:
-  DenseMap<Operation *, size_t> numbers;
+  llvm::StringMap<SmallVector<Operation *, 1>> assigns;
 };
 
 /// Whether `producer` may be computed at the place of `consumer`: every other
 /// user of its results stands after the consumer.
-bool canMoveTo(FusedOp producer, FusedOp consumer, const Positions &positions) {
+bool canMoveTo(FusedOp producer, FusedOp consumer,
+               const BlockOrder &positions) {
   for (Operation *user : producer->getUsers())
     if (user != consumer && (user->getBlock() != consumer->getBlock() ||
                              positions.isBefore(user, consumer)))
       return false;
   // What the producer reads must not be written in between.
   for (Value input : producer.getInputs())
-    if (auto read = input.getDefiningOp<ReadOp>())
-      for (Operation *op = producer->getNextNode(); op && op != consumer;
-           op = op->getNextNode())
-        if (auto assign = dyn_cast<AssignOp>(op);
-            assign && assign.getVariable() == read.getVariable())
-          return false;
+    if (auto read = input.getDefiningOp<ReadOp>();
+        read &&
+        positions.isAssignedBetween(read.getVariable(), producer, consumer))
+      return false;
   return true;
 }
 
@@ -140,7 +146,7 @@ bool canMoveTo(FusedOp producer, FusedOp consumer, const Positions &positions) {
 /// producer. Under mixed precision, the two gradients of a gated MLP then share
 /// one loop, and no f32 tensor lives between them.
 bool gainsByHoisting(FusedOp producer, FusedOp consumer,
-                     const Positions &positions) {
+                     const BlockOrder &positions) {
   int64_t gain = 0;
   for (Value input : consumer.getInputs()) {
     Operation *source = input.getDefiningOp();
@@ -184,25 +190,26 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
     }
   auto loc = builder.getFusedLoc({producer.getLoc(), consumer.getLoc()});
   FusedOp fused = createLoop(builder, loc, types, inputs, consumer);
-  // Maps the scalars of both bodies, and the producer's results, to scalars.
-  IRMapping mapping;
+  // The scalar operations are moved, which is much faster than cloning them.
+  Block &joined = fused.getBody().front();
+  DenseMap<Value, Value> scalars;
   for (FusedOp from : {producer, consumer}) {
     Block &body = from.getBody().front();
     for (auto [argument, input] :
          llvm::zip(body.getArguments(), from.getInputs()))
-      mapping.map(argument, input.getDefiningOp() == producer
-                                ? mapping.lookup(input)
-                                : elementOf(fused, input));
-    for (Operation &op : body.without_terminator())
-      builder.clone(op, mapping);
+      argument.replaceAllUsesWith(input.getDefiningOp() == producer
+                                      ? scalars.at(input)
+                                      : elementOf(fused, input));
     for (auto [result, element] :
          llvm::zip(from.getOutputs(), body.back().getOperands()))
-      mapping.map(result, mapping.lookupOrDefault(element));
+      scalars[result] = element;
+    joined.getOperations().splice(joined.end(), body.getOperations(),
+                                  body.begin(), body.back().getIterator());
   }
   SmallVector<Value> outputs(consumer.getOutputs());
   outputs.append(kept);
   builder.create<YieldOp>(loc, llvm::map_to_vector(outputs, [&](Value output) {
-                            return mapping.lookup(output);
+                            return scalars.at(output);
                           }));
   for (auto [old, now] : llvm::zip(outputs, fused.getOutputs()))
     old.replaceAllUsesExcept(now, consumer);
@@ -213,7 +220,7 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
 
 /// Whether joining is allowed and worth it.
 bool shouldJoin(FusedOp producer, FusedOp consumer,
-                const Positions &positions) {
+                const BlockOrder &positions) {
   if (producer->getBlock() != consumer->getBlock() ||
       !(canMoveTo(producer, consumer, positions) ||
         gainsByHoisting(producer, consumer, positions)))
@@ -255,25 +262,30 @@ private:
     for (Operation &op : llvm::make_early_inc_range(llvm::reverse(block)))
       if (isOpTriviallyDead(&op))
         op.erase();
-    Positions positions(block);
+    BlockOrder positions(block);
+    // The number of point-wise operations in each loop.
+    DenseMap<Operation *, size_t> lengths;
     // Consumers in order; each takes in producers, which stand before it, as
     // long as it can.
     for (FusedOp consumer : llvm::to_vector(block.getOps<FusedOp>())) {
+      lengths[consumer] = 1;
       bool changed = true;
       while (changed) {
         changed = false;
         for (Value input : consumer.getInputs()) {
           auto producer = input.getDefiningOp<FusedOp>();
-          if (!producer || !shouldJoin(producer, consumer, positions))
+          if (!producer)
             continue;
-          size_t position = positions[consumer];
+          size_t length = lengths.lookup(producer) + lengths.lookup(consumer);
+          if (length > kMaxJoined || !shouldJoin(producer, consumer, positions))
+            continue;
           if (!canMoveTo(producer, consumer, positions)) {
-            position = positions[producer];
             consumer->moveAfter(producer);
             setPass(consumer, passOf(input));
           }
           consumer = join(producer, consumer);
-          positions[consumer] = position;
+          positions.notePlaced(consumer);
+          lengths[consumer] = length;
           ++numFused;
           changed = true;
           break;

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Positions.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/IRMapping.h"
@@ -56,13 +57,13 @@ void separateCasts(Block &step) {
 
 /// Moves `op` before `barrier` if its operands are ready there, or follow
 /// from such by a few point-wise operations, which come along.
-bool hoistBefore(Operation *op, Operation *barrier) {
+bool hoistBefore(Operation *op, Operation *barrier, Positions &positions) {
   llvm::SetVector<Operation *> moved;
   moved.insert(op);
   for (size_t i = 0; i < moved.size(); ++i)
     for (Value operand : moved[i]->getOperands()) {
       Operation *source = operand.getDefiningOp();
-      if (!source || source->isBeforeInBlock(barrier))
+      if (!source || positions.isBefore(source, barrier))
         continue;
       if (!isa<ConstantOp, PointwiseOpInterface>(source) ||
           moved.size() > kMostOperations)
@@ -70,16 +71,18 @@ bool hoistBefore(Operation *op, Operation *barrier) {
       moved.insert(source);
     }
   auto ordered = moved.takeVector();
-  llvm::sort(ordered, std::mem_fn(&Operation::isBeforeInBlock));
-  for (Operation *each : ordered)
+  positions.sort(ordered);
+  for (Operation *each : ordered) {
     each->moveBefore(barrier);
+    positions.notePlaced(each);
+  }
   return true;
 }
 
 /// Moves the point-wise gradients that depend on `copies` before the first
 /// matmul that does. Both gradients of a gated MLP then share one loop, and the
 /// terms of its activation are not stored.
-void gatherLoop(ArrayRef<Operation *> copies) {
+void gatherLoop(ArrayRef<Operation *> copies, Positions &positions) {
   llvm::SetVector<Operation *> loop(copies.begin(), copies.end());
   Operation *barrier = copies.back();
   for (; barrier; barrier = barrier->getNextNode()) {
@@ -95,8 +98,10 @@ void gatherLoop(ArrayRef<Operation *> copies) {
     return;
   for (size_t i = 0; i < loop.size(); ++i)
     for (Operation *user : loop[i]->getUsers())
-      if (isa<PointwiseOpInterface>(user) && barrier->isBeforeInBlock(user) &&
-          passOf(user) == passOf(barrier) && hoistBefore(user, barrier))
+      if (isa<PointwiseOpInterface>(user) &&
+          positions.isBefore(barrier, user) &&
+          passOf(user) == passOf(barrier) &&
+          hoistBefore(user, barrier, positions))
         loop.insert(user);
 }
 
@@ -110,7 +115,7 @@ struct Candidate {
 
 class Rematerialization {
 public:
-  explicit Rematerialization(Block &step) : step(step) {}
+  explicit Rematerialization(Block &step) : step(step), positions(step) {}
 
   void run() {
     std::vector<Candidate> candidates;
@@ -218,23 +223,25 @@ private:
       for (OpOperand &use : value.getUses())
         if (!isForward(use.getOwner())) {
           uses.push_back(&use);
-          if (use.getOwner()->isBeforeInBlock(first))
+          if (positions.isBefore(use.getOwner(), first))
             first = use.getOwner();
         }
     auto operations = llvm::to_vector(candidate.operations);
-    llvm::sort(operations, std::mem_fn(&Operation::isBeforeInBlock));
+    positions.sort(operations);
     PassBuilder builder(first, nn::Pass::backward);
     IRMapping copies;
     for (Operation *&op : operations) {
       op = builder.clone(*op, copies);
+      positions.notePlaced(op);
       op->setAttr(kRematerializedAttr, builder.getI64IntegerAttr(0));
     }
     for (OpOperand *use : uses)
       use->set(copies.lookup(use->get()));
-    gatherLoop(operations);
+    gatherLoop(operations, positions);
   }
 
   Block &step;
+  Positions positions;
   /// What the backward pass reads in any case.
   DenseSet<Value> kept;
 };
