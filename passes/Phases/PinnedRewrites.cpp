@@ -69,6 +69,7 @@ static std::vector<LostLayer> findLostLayers(const PinnedGraph &before,
       continue;
     ArrayRef<const plan::Layer *> left =
         later.at({pin.entry, pin.rule})->layers;
+    DenseSet<const plan::Layer *> isLeft(left.begin(), left.end());
     for (const plan::Layer *layer : pin.layers) {
       const plan::Layer *now = after.find(layer->name);
       bool isNamed = pin.isExact &&
@@ -76,7 +77,7 @@ static std::vector<LostLayer> findLostLayers(const PinnedGraph &before,
                          nn::Match::name;
       // A rule that another overrides must still match something.
       if (now ? before.pins.of(*layer) == &pin && !pin.suits(*now) &&
-                    (left.empty() || llvm::is_contained(left, now))
+                    (left.empty() || isLeft.contains(now))
               : isNamed || left.empty())
         lost.push_back({layer, &pin});
     }

@@ -59,32 +59,64 @@ static StringRef moduleMatching(StringRef pattern, StringRef name) {
   return isList ? name.take_front(module.size() + 1 + child.size()) : module;
 }
 
+static bool readsModuleWeight(const Layer &layer) {
+  return llvm::any_of(layer.weights, [](nn::VariableOp weight) {
+    return nn::sourceOf(weight).contains('.');
+  });
+}
+
+NamedBlocks::NamedBlocks(const ForwardPass &forward) : forward(forward) {
+  for (auto [i, layer] : llvm::enumerate(forward.getLayers())) {
+    LayerName name = LayerName::of(layer.op->getLoc());
+    layerNames.add(i, name.name);
+    layerNames.add(i, name.node);
+    for (nn::VariableOp weight : layer.weights)
+      weightNames.add(i, nn::sourceOf(weight));
+    if (readsModuleWeight(layer))
+      moduleLayers.push_back(i);
+    if (name.name != "loss")
+      end = static_cast<int>(i) + 1;
+  }
+}
+
+/// Returns, in ascending order, the layers whose weights may match `pattern`,
+/// and the nearest layers of modules before and after each, which bound a call.
+std::vector<size_t> NamedBlocks::layersNear(StringRef pattern) const {
+  std::vector<size_t> near;
+  for (size_t layer : weightNames.candidatesFor(pattern)) {
+    near.push_back(layer);
+    auto [at, after] =
+        std::equal_range(moduleLayers.begin(), moduleLayers.end(), layer);
+    if (at != moduleLayers.begin())
+      near.push_back(at[-1]);
+    if (after != moduleLayers.end())
+      near.push_back(*after);
+  }
+  llvm::sort(near);
+  near.erase(llvm::unique(near), near.end());
+  return near;
+}
+
 /// Node names need not tell of modules, but weights do. A call of a module
 /// spans the layers that read its weights, and extends to the narrowest cuts
 /// before and after them: over its first norm and its last residual sum.
-static std::vector<LayerBlock> moduleBlocks(const ForwardPass &forward,
-                                            StringRef pattern) {
+std::vector<LayerBlock> NamedBlocks::moduleBlocks(StringRef pattern) const {
   struct Call {
     StringRef module;
     int first, last;
   };
   // With a nameless one for every other layer that reads a module's weight.
   std::vector<Call> calls;
-  int end = 0;
-  for (auto [i, layer] : llvm::enumerate(forward.getLayers())) {
+  for (size_t i : layersNear(pattern)) {
+    const Layer &layer = forward.getLayers()[i];
     int index = static_cast<int>(i);
-    if (spmd::locationName(layer.op->getLoc()) != "loss")
-      end = index + 1;
     StringRef module;
-    bool isOfModule = false;
-    for (nn::VariableOp weight : layer.weights) {
-      isOfModule |= nn::sourceOf(weight).contains('.');
+    for (nn::VariableOp weight : layer.weights)
       if (module.empty())
         module = moduleMatching(pattern, nn::sourceOf(weight));
-    }
     if (!module.empty() && !calls.empty() && calls.back().module == module)
       calls.back().last = index;
-    else if (!module.empty() || isOfModule)
+    else if (!module.empty() || readsModuleWeight(layer))
       calls.push_back({module, index, index});
   }
   std::vector<LayerBlock> blocks;
@@ -102,21 +134,21 @@ static std::vector<LayerBlock> moduleBlocks(const ForwardPass &forward,
 
 /// Returns one block for each matching module of the layers' names, and one for
 /// the layers that match by their whole name.
-static std::vector<LayerBlock> nodeBlocks(const ForwardPass &forward,
-                                          StringRef pattern) {
+std::vector<LayerBlock> NamedBlocks::nodeBlocks(StringRef pattern) const {
   ArrayRef<Layer> layers = forward.getLayers();
-  std::vector<std::string> scopes(layers.size());
-  nn::Selection selected = nn::selectClosest(layers.size(), [&](size_t i) {
-    LayerName name = LayerName::of(layers[i].op->getLoc());
-    scopes[i] = scopeMatching(pattern, name.node, '/');
-    if (!scopes[i].empty())
-      return nn::Match::node;
-    nn::Match match = nn::matchLayer(pattern, name);
-    if (match == nn::Match::module)
-      scopes[i] =
-          scopeMatching(nn::pathOf(pattern), nn::pathOf(name.name) + ".", '.');
-    return match;
-  });
+  DenseMap<size_t, std::string> scopes;
+  nn::Selection selected =
+      nn::selectClosest(layerNames.candidatesFor(pattern), [&](size_t i) {
+        LayerName name = LayerName::of(layers[i].op->getLoc());
+        scopes[i] = scopeMatching(pattern, name.node, '/');
+        if (!scopes[i].empty())
+          return nn::Match::node;
+        nn::Match match = nn::matchLayer(pattern, name);
+        if (match == nn::Match::module)
+          scopes[i] = scopeMatching(nn::pathOf(pattern),
+                                    nn::pathOf(name.name) + ".", '.');
+        return match;
+      });
   std::map<std::string, LayerBlock> found;
   for (size_t i : selected.indices) {
     LayerBlock &block = found[scopes[i]];
@@ -127,10 +159,9 @@ static std::vector<LayerBlock> nodeBlocks(const ForwardPass &forward,
   return {blocks.begin(), blocks.end()};
 }
 
-std::vector<LayerBlock> findBlocks(const ForwardPass &forward,
-                                   StringRef pattern) {
-  std::vector<LayerBlock> blocks = moduleBlocks(forward, pattern);
-  return blocks.empty() ? nodeBlocks(forward, pattern) : blocks;
+std::vector<LayerBlock> NamedBlocks::find(StringRef pattern) const {
+  std::vector<LayerBlock> blocks = moduleBlocks(pattern);
+  return blocks.empty() ? nodeBlocks(pattern) : blocks;
 }
 
 std::string describeNoMatch(const ForwardPass &forward, StringRef pattern) {

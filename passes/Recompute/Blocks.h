@@ -8,6 +8,7 @@
 #ifndef PARTITA_PASSES_RECOMPUTE_BLOCKS_H
 #define PARTITA_PASSES_RECOMPUTE_BLOCKS_H
 
+#include "dialects/NN/IR/NameIndex.h"
 #include "passes/Recompute/ForwardPass.h"
 
 namespace partita::recompute {
@@ -20,10 +21,28 @@ struct LayerBlock {
   bool keepsOutputs = true;
 };
 
-/// The blocks of the modules whose name matches `pattern`; if there are none,
-/// of the nodes.
-std::vector<LayerBlock> findBlocks(const ForwardPass &forward,
-                                   llvm::StringRef pattern);
+/// Finds the blocks that the patterns of --recompute and --stage name.
+class NamedBlocks {
+public:
+  explicit NamedBlocks(const ForwardPass &forward);
+
+  /// The blocks of the modules whose name matches `pattern`; if there are none,
+  /// of the nodes.
+  std::vector<LayerBlock> find(llvm::StringRef pattern) const;
+
+private:
+  std::vector<size_t> layersNear(llvm::StringRef pattern) const;
+  std::vector<LayerBlock> moduleBlocks(llvm::StringRef pattern) const;
+  std::vector<LayerBlock> nodeBlocks(llvm::StringRef pattern) const;
+
+  const ForwardPass &forward;
+  /// Both index the layers: by their own names, and by those of their weights.
+  nn::NameIndex layerNames, weightNames;
+  /// The layers that read a weight of a module, in ascending order.
+  std::vector<size_t> moduleLayers;
+  /// The cut after the last layer that is no part of the loss.
+  int end = 0;
+};
 
 /// Returns "no module or node matches", with names that come near.
 std::string describeNoMatch(const ForwardPass &forward,

@@ -10,6 +10,7 @@
 #include "passes/Recompute/Degree.h"
 #include "passes/Recompute/Passes.h"
 #include "passes/Recompute/Recomputation.h"
+#include "llvm/ADT/StringSet.h"
 
 using namespace mlir;
 using namespace partita;
@@ -32,28 +33,24 @@ struct ChooseRecomputationPass
     if (failed(nn::verifyFunctions(module)))
       return signalPassFailure();
     std::vector<std::string> chosen;
+    llvm::StringSet<> isChosen;
     for (const std::string &pattern : patterns) {
       if (failed(verifyDegree(pattern, &getContext())))
         return signalPassFailure();
-      if (pattern == kOff)
+      if (pattern == kOff) {
         chosen.clear();
-      else if (isDegree(pattern) || !llvm::is_contained(chosen, pattern))
+        isChosen.clear();
+      } else if (isDegree(pattern) || isChosen.insert(pattern).second) {
         chosen.push_back(pattern);
+      }
     }
     module->removeAttr(dist::kRecomputeAttr);
     if (!step)
       return;
     Degree degree = Degree::of(chosen);
-    for (const std::string &pattern : degree.patterns) {
-      FailureOr<Recomputation> found = Recomputation::compute(step, pattern);
-      if (failed(found))
-        return signalPassFailure();
-      if (found->getReplays().empty() && pattern != kEverything)
-        emitWarning(UnknownLoc::get(&getContext()))
-            << "--recompute '" << pattern
-            << "' saves no memory: the backward pass reads nothing from inside "
-               "what it matches; name larger modules, or '*'";
-    }
+    if (!degree.patterns.empty() &&
+        failed(checkPatterns(step, degree.patterns)))
+      return signalPassFailure();
     // Flags and the plan file that is made of them give the same spelling.
     if (std::vector<std::string> values = degree.values(); !values.empty())
       module->setAttr(dist::kRecomputeAttr,

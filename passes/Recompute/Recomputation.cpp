@@ -8,12 +8,15 @@
 #include "passes/Recompute/Recomputation.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
+#include "dialects/NN/IR/NameIndex.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/Partita/MessageLimit.h"
 #include "mlir/IR/IRMapping.h"
 #include "passes/Recompute/Blocks.h"
 #include "passes/Recompute/Degree.h"
 #include "passes/Recompute/Knapsack.h"
+#include "llvm/ADT/SetVector.h"
 #include <numeric>
 
 using namespace mlir;
@@ -45,6 +48,28 @@ static bool leavesStage(Value value) {
          });
 }
 
+/// Returns, in program order, the operations that may belong to one of
+/// `blocks`: their layers, what these read that is no layer, and the views of
+/// all these.
+static SmallVector<Operation *> operationsAround(ArrayRef<LayerBlock> blocks,
+                                                 const ForwardPass &forward) {
+  llvm::SetVector<Operation *> around;
+  for (const LayerBlock &block : blocks)
+    around.insert(block.layers.begin(), block.layers.end());
+  for (size_t i = 0; i < around.size(); ++i)
+    for (Value operand : around[i]->getOperands())
+      if (Operation *source = operand.getDefiningOp();
+          source && ForwardPass::contains(source) && !forward.isLayer(source))
+        around.insert(source);
+  for (size_t i = 0; i < around.size(); ++i)
+    for (Operation *user : around[i]->getUsers())
+      if (ForwardPass::contains(user) && isView(user))
+        around.insert(user);
+  SmallVector<Operation *> ops(around.getArrayRef());
+  llvm::sort(ops, std::mem_fn(&Operation::isBeforeInBlock));
+  return ops;
+}
+
 /// The results that the blocks do not keep.
 static DenseSet<Value> droppedBy(ArrayRef<LayerBlock> blocks,
                                  const ForwardPass &forward) {
@@ -59,20 +84,21 @@ static DenseSet<Value> droppedBy(ArrayRef<LayerBlock> blocks,
         found.push_back(blockOf.lookup(user));
     return found;
   };
-  for (Operation *op : llvm::reverse(forward.getOps()))
+  SmallVector<Operation *> ops = operationsAround(blocks, forward);
+  for (Operation *op : llvm::reverse(ops))
     if (!forward.isLayer(op))
       if (auto users = blocksUsing(op->getUsers());
           !users.empty() && llvm::all_equal(users))
         blockOf[op] = users.front();
   // The view of a dropped output would keep it.
-  for (Operation *op : forward.getOps())
+  for (Operation *op : ops)
     if (isView(op) && !blockOf.lookup(op))
       if (auto *source = blockOf.lookup(op->getOperand(0).getDefiningOp());
           source && !source->keepsOutputs)
         blockOf[op] = source;
 
   DenseSet<Value> dropped;
-  for (Operation *op : forward.getOps()) {
+  for (Operation *op : ops) {
     const LayerBlock *block = blockOf.lookup(op);
     if (!block || isAlwaysKept(op))
       continue;
@@ -86,6 +112,42 @@ static DenseSet<Value> droppedBy(ArrayRef<LayerBlock> blocks,
   return dropped;
 }
 
+static LogicalResult refuseUnknown(func::FuncOp step,
+                                   const ForwardPass &forward,
+                                   StringRef pattern) {
+  return nn::noteRemovedNodes(
+             dist::emitRefusal(UnknownLoc::get(step.getContext())))
+         << "--recompute '" << pattern
+         << "': " << describeNoMatch(forward, pattern)
+         << "; '*' chooses the checkpoints by itself, a degree such as 40% "
+            "takes the cheapest, and auto as few as fit";
+}
+
+LogicalResult checkPatterns(func::FuncOp step, ArrayRef<std::string> patterns) {
+  ForwardPass forward(step);
+  NamedBlocks named(forward);
+  Location nowhere = UnknownLoc::get(step.getContext());
+  MessageLimit warnings;
+  auto isReadBackward = [](Value value) {
+    return !llvm::all_of(value.getUsers(), nn::isForward);
+  };
+  for (StringRef pattern : patterns) {
+    if (pattern == kEverything)
+      continue;
+    std::vector<LayerBlock> blocks = named.find(pattern);
+    if (blocks.empty())
+      return refuseUnknown(step, forward, pattern);
+    if (llvm::none_of(droppedBy(blocks, forward), isReadBackward) &&
+        warnings.admit())
+      emitWarning(nowhere)
+          << "--recompute '" << pattern
+          << "' saves no memory: the backward pass reads nothing from inside "
+             "what it matches; name larger modules, or '*'";
+  }
+  warnings.reportRest(nowhere, DiagnosticSeverity::Warning);
+  return success();
+}
+
 FailureOr<Recomputation>
 Recomputation::compute(func::FuncOp step, ArrayRef<std::string> patterns) {
   ForwardPass forward(step);
@@ -94,17 +156,13 @@ Recomputation::compute(func::FuncOp step, ArrayRef<std::string> patterns) {
     if (failed(verifyDegree(value, step.getContext())))
       return failure();
   Degree degree = Degree::of(patterns);
-  for (StringRef pattern : degree.patterns) {
+  NamedBlocks named(forward);
+  for (StringRef pattern : nn::lastOfEqualRules(degree.patterns)) {
     std::vector<LayerBlock> found =
         pattern == kEverything ? blocksBetweenCheckpoints(forward, step)
-                               : findBlocks(forward, pattern);
+                               : named.find(pattern);
     if (found.empty() && pattern != kEverything)
-      return nn::noteRemovedNodes(
-                 dist::emitRefusal(UnknownLoc::get(step.getContext())))
-             << "--recompute '" << pattern
-             << "': " << describeNoMatch(forward, pattern)
-             << "; '*' chooses the checkpoints by itself, a degree such as 40% "
-                "takes the cheapest, and auto as few as fit";
+      return refuseUnknown(step, forward, pattern);
     llvm::append_range(blocks, found);
   }
   Recomputation made;

@@ -63,6 +63,11 @@ private:
   llvm::DenseSet<mlir::Value> dropped;
 };
 
+/// Refuses a pattern that matches nothing in `step`, and warns of those that
+/// would save no memory by themselves.
+mlir::LogicalResult checkPatterns(mlir::func::FuncOp step,
+                                  llvm::ArrayRef<std::string> patterns);
+
 } // namespace partita::recompute
 
 #endif // PARTITA_PASSES_RECOMPUTE_RECOMPUTATION_H

@@ -306,9 +306,11 @@ struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
     if (auto json = module->getAttrOfType<StringAttr>(kCheckpointKeysAttr))
       keys = CheckpointKeys::parse(json.getValue());
     DenseMap<VariableOp, Ranks> chosen;
-    for (const std::string &text : rules)
-      if (failed(choose(text, parameters, chosen)))
-        signalPassFailure();
+    symbols.emplace(module);
+    if (failed(applyRules(
+            &getContext(), "--lora", lastOfEqualRules(*rules),
+            [&](StringRef text) { return choose(text, parameters, chosen); })))
+      signalPassFailure();
     if (failed(checkFusedProjections(parameters, chosen)))
       return signalPassFailure();
     inputDropout = {dropout, firstFreeStream(module)};
@@ -392,7 +394,7 @@ private:
       return "is empty";
     for (StringRef suffix :
          {kAdapterA, kAdapterB, kAdapterScale, kAdapterScaleTransposed})
-      if (getOperation().lookupSymbol((weight.getSymName() + suffix).str()))
+      if (symbols->lookup((weight.getSymName() + suffix).str()))
         return "has an adapter already";
     Operation *op = Readers(reads).obstacle;
     return op ? "is read by " + op->getName().getStringRef().str() +
@@ -404,6 +406,8 @@ private:
   /// as their checkpoint does. Returns false if there are none.
   bool chooseProjections(const AdapterRule &rule, const Parameters &parameters,
                          DenseMap<VariableOp, Ranks> &ranks) {
+    if (keys.stacked.empty())
+      return false;
     bool isFound = false;
     for (VariableOp weight : parameters.all()) {
       auto parts = keys.stacked.find(weight.getSymName().str());
@@ -568,6 +572,8 @@ private:
 
   InputDropout inputDropout;
   CheckpointKeys keys;
+  /// The symbols of the module before any adapter is added.
+  std::optional<SymbolTable> symbols;
 };
 
 } // namespace

@@ -30,12 +30,13 @@ struct FreezeParametersPass
 
   void runOnOperation() override {
     Parameters parameters(getOperation());
-    auto change = [&](StringRef flag, StringRef pattern, Role role) {
+    auto change = [&](StringRef flag, StringRef pattern,
+                      Role role) -> LogicalResult {
       bool sparesHead = pattern == kAllPretrained;
       SmallVector<VariableOp> matches =
           parameters.select(flag, sparesHead ? "*" : pattern);
       if (matches.empty())
-        signalPassFailure();
+        return failure();
       if (sparesHead)
         llvm::erase_if(matches, belongsToHead);
       for (VariableOp weight : matches) {
@@ -43,7 +44,7 @@ struct FreezeParametersPass
           emitRuleError(&getContext(), flag, pattern)
               << "'" << weight.getSymName()
               << "' is stored in 4 bits; train an adapter for it with --lora";
-          return signalPassFailure();
+          return failure();
         }
         if (weight->hasAttr(kWrittenAttr) && role == Role::frozen) {
           // The model's own code goes on writing it.
@@ -55,14 +56,20 @@ struct FreezeParametersPass
               << "'" << weight.getSymName()
               << "' is a constant of the model; --role '" << weight.getSymName()
               << "=weight' trains it";
-          return signalPassFailure();
+          return failure();
         }
       }
+      return success();
     };
-    for (const std::string &pattern : freeze)
-      change("--freeze", pattern, Role::frozen);
-    for (const std::string &pattern : unfreeze)
-      change("--unfreeze", pattern, Role::parameter);
+    auto changeAll = [&](StringRef flag, ArrayRef<std::string> patterns,
+                         Role role) {
+      if (failed(applyRules(
+              &getContext(), flag, lastOfEqualRules(patterns),
+              [&](StringRef pattern) { return change(flag, pattern, role); })))
+        signalPassFailure();
+    };
+    changeAll("--freeze", *freeze, Role::frozen);
+    changeAll("--unfreeze", *unfreeze, Role::parameter);
   }
 };
 

@@ -84,7 +84,11 @@ FailureOr<OptimizerChoices> chooseOptimizers(ModuleOp module,
 
   Parameters parameters(module);
   std::vector<const nn::Optimizer *> inUse = {flags.optimizer};
-  for (const std::string &text : groups) {
+  for (auto [i, text] : llvm::enumerate(groups)) {
+    // A rule builds on the earlier ones, so only an immediate repetition of it
+    // is sure to change nothing.
+    if (i > 0 && text == groups[i - 1])
+      continue;
     GroupRule rule;
     if (std::string expected = rule.parse(text, inUse); !expected.empty())
       return emitRuleError(module.getContext(), "--group", text)

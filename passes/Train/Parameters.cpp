@@ -7,6 +7,7 @@
 
 #include "passes/Train/Parameters.h"
 #include "dialects/NN/IR/NamePatterns.h"
+#include "dialects/Partita/MessageLimit.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -16,6 +17,22 @@ namespace partita {
 InFlightDiagnostic emitRuleError(MLIRContext *context, StringRef flag,
                                  StringRef text) {
   return emitError(UnknownLoc::get(context), flag + " '" + text + "': ");
+}
+
+LogicalResult applyRules(MLIRContext *context, StringRef flag,
+                         ArrayRef<std::string> rules,
+                         function_ref<LogicalResult(StringRef)> apply) {
+  int64_t failures = 0;
+  for (auto [i, rule] : llvm::enumerate(rules)) {
+    if (failures == MessageLimit::kMostShown)
+      return emitError(UnknownLoc::get(context))
+             << flag << ": " << failures
+             << " rules have errors, so the remaining " << rules.size() - i
+             << " were not checked";
+    if (i == 0 || rule != rules[i - 1])
+      failures += failed(apply(rule));
+  }
+  return failure(failures > 0);
 }
 
 Location sublayerOf(Operation *op, StringRef suffix) {
@@ -50,6 +67,27 @@ Parameters::Parameters(ModuleOp module) : context(module.getContext()) {
       constants.push_back(variable);
   }
   module.walk([&](ReadOp read) { reads[read.getVariable()].push_back(read); });
+  parameterNames = indexNamesOf(parameters);
+  constantNames = indexNamesOf(constants);
+}
+
+/// Indexes `weights` by all names that `select` matches.
+NameIndex Parameters::indexNamesOf(ArrayRef<VariableOp> weights) const {
+  NameIndex index;
+  for (size_t i = 0; i < weights.size(); ++i) {
+    VariableOp weight = weights[i];
+    index.add(i, weight.getSymName());
+    for (StringRef name : tiedNamesOf(weight))
+      index.add(i, name);
+    for (StringRef name : namesOf(weight))
+      index.add(i, name);
+    for (OpOperand *use : usesOf(weight)) {
+      LayerName layer = LayerName::of(use->getOwner()->getLoc());
+      index.add(i, layer.name);
+      index.add(i, layer.node);
+    }
+  }
+  return index;
 }
 
 SmallVector<OpOperand *> Parameters::usesOf(VariableOp weight) const {
@@ -102,10 +140,16 @@ SmallVector<VariableOp> Parameters::select(StringRef flag,
       isReadByLayer(Match::name),
       isReadByLayer(Match::wildcard),
       isReadByLayer(Match::module)};
-  for (const auto *weights : {&parameters, &constants})
+  for (auto [weights, index] : {std::pair(&parameters, &parameterNames),
+                                std::pair(&constants, &constantNames)}) {
+    SmallVector<VariableOp> candidates;
+    for (size_t i : index->candidatesFor(pattern))
+      candidates.push_back((*weights)[i]);
     for (const auto &fits : readings)
-      if (auto found = llvm::make_filter_range(*weights, fits); !found.empty())
+      if (auto found = llvm::make_filter_range(candidates, fits);
+          !found.empty())
         return llvm::to_vector(found);
+  }
   auto names = llvm::map_to_vector(
       parameters, [](VariableOp each) { return each.getSymName().str(); });
   emitRuleError(context, flag, pattern)

@@ -13,6 +13,7 @@
 #define PARTITA_PASSES_TRAIN_PARAMETERS_H
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/NameIndex.h"
 #include "dialects/NN/IR/NamePatterns.h"
 
 namespace partita {
@@ -21,6 +22,13 @@ namespace partita {
 mlir::InFlightDiagnostic emitRuleError(mlir::MLIRContext *context,
                                        llvm::StringRef flag,
                                        llvm::StringRef text);
+
+/// Applies the rules of `flag` in their order. An immediate repetition of a
+/// rule is skipped. Once many rules have failed, the rest are only counted.
+mlir::LogicalResult
+applyRules(mlir::MLIRContext *context, llvm::StringRef flag,
+           llvm::ArrayRef<std::string> rules,
+           llvm::function_ref<mlir::LogicalResult(llvm::StringRef)> apply);
 
 /// The weights of a module, with their readers at the time of construction.
 class Parameters {
@@ -44,8 +52,11 @@ public:
   llvm::SmallVector<mlir::OpOperand *> usesOf(nn::VariableOp weight) const;
 
 private:
+  nn::NameIndex indexNamesOf(llvm::ArrayRef<nn::VariableOp> weights) const;
+
   mlir::MLIRContext *context;
   llvm::SmallVector<nn::VariableOp> parameters, constants;
+  nn::NameIndex parameterNames, constantNames;
   llvm::StringMap<llvm::SmallVector<nn::ReadOp>> reads;
 };
 

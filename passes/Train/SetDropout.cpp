@@ -30,15 +30,19 @@ struct SetDropoutPass : partita::impl::SetDropoutBase<SetDropoutPass> {
 
   void runOnOperation() override {
     streams = firstFreeStream(getOperation());
-    for (const std::string &text : rules) {
+    Parameters parameters(getOperation());
+    positions.clear();
+    getOperation().walk(
+        [&](Operation *op) { positions.try_emplace(op, positions.size()); });
+    auto apply = [&](StringRef text) -> LogicalResult {
       DropoutRule rule;
-      if (std::string expected = rule.parse(text); !expected.empty()) {
-        refuse(text) << "expected " << expected;
-        return signalPassFailure();
-      }
-      if (failed(rule.pattern.empty() ? setAll(rule, text) : insert(rule)))
-        signalPassFailure();
-    }
+      if (std::string expected = rule.parse(text); !expected.empty())
+        return refuse(text) << "expected " << expected;
+      return rule.pattern.empty() ? setAll(rule, text)
+                                  : insert(rule, parameters);
+    };
+    if (failed(applyRules(&getContext(), "--dropout", *rules, apply)))
+      signalPassFailure();
   }
 
 private:
@@ -64,8 +68,7 @@ private:
     return error;
   }
 
-  LogicalResult insert(const DropoutRule &rule) {
-    Parameters parameters(getOperation());
+  LogicalResult insert(const DropoutRule &rule, const Parameters &parameters) {
     SmallVector<VariableOp> weights =
         parameters.select("--dropout", rule.pattern);
     if (weights.empty())
@@ -82,11 +85,12 @@ private:
       return refuse(rule.pattern)
              << "matches no weight of a linear layer or convolution";
     // Streams are numbered in program order, whatever the order of uses is.
-    getOperation().walk([&](Operation *op) {
-      for (OpOperand &input : op->getOpOperands())
-        if (llvm::is_contained(inputs, &input))
-          drop(input, APFloat(rule.rate));
+    llvm::sort(inputs, [&](OpOperand *a, OpOperand *b) {
+      return std::pair(positions.at(a->getOwner()), a->getOperandNumber()) <
+             std::pair(positions.at(b->getOwner()), b->getOperandNumber());
     });
+    for (OpOperand *input : inputs)
+      drop(*input, APFloat(rule.rate));
     return success();
   }
 
@@ -104,6 +108,8 @@ private:
 
   /// The first stream of random numbers that no operation uses.
   uint64_t streams = 0;
+  /// The program order of the operations that the pass has found.
+  DenseMap<Operation *, size_t> positions;
 };
 
 } // namespace

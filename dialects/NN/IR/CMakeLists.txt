@@ -33,6 +33,7 @@ partita_add_library(PartitaNN
   LayerGradients.cpp
   LinearAttentionOps.cpp
   LocalAttributes.cpp
+  NameIndex.cpp
   NamePatterns.cpp
   Pass.cpp
   PointwiseOps.cpp

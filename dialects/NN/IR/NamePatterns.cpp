@@ -126,6 +126,16 @@ partita::nn::selectClosest(size_t count, function_ref<Match(size_t)> match) {
   return closest;
 }
 
+partita::nn::Selection
+partita::nn::selectClosest(ArrayRef<size_t> candidates,
+                           function_ref<Match(size_t)> match) {
+  Selection closest = selectClosest(
+      candidates.size(), [&](size_t i) { return match(candidates[i]); });
+  for (size_t &index : closest.indices)
+    index = candidates[index];
+  return closest;
+}
+
 bool partita::nn::isWildcard(StringRef pattern) {
   return pattern.find_first_of("*?") != StringRef::npos;
 }

@@ -60,6 +60,9 @@ struct Selection {
 /// Selects those of `count` things that a pattern matches most closely. So a
 /// layer's name means this layer alone, even if it is a part of other names.
 Selection selectClosest(size_t count, llvm::function_ref<Match(size_t)> match);
+/// The same among `candidates`, as a NameIndex gives them.
+Selection selectClosest(llvm::ArrayRef<size_t> candidates,
+                        llvm::function_ref<Match(size_t)> match);
 
 /// Whether `pattern` has a '*' or '?'.
 bool isWildcard(llvm::StringRef pattern);

@@ -146,7 +146,9 @@ void Graph::build(const Opsets &opsets, StringRef prefix) {
   nodeCount = static_cast<int64_t>(nodes.size());
   if (nodes.size() + inlined.size() > kNodeLimit) {
     reporter.error("more than " + Twine(kNodeLimit) +
-                   " nodes after inlining the model's functions");
+                   " nodes after inlining the model's functions; if an export "
+                   "has unrolled a Python loop, as over time steps or samples, "
+                   "shorten the loop or replace it with tensor operations");
     return;
   }
   nameNodes(prefix);

@@ -40,6 +40,7 @@ importGraph(const ModelFile &file, const Graph &graph,
     Reporter own = reporter;
     module = Importer(file, graph, options, own, report, lessons)
                  .run(modelNameOf(file.getPath()));
+    own.reportRest();
   } while (std::exchange(lessons.mustRepeat, false));
   for (Diagnostic &each : diagnostics)
     file.getContext()->getDiagEngine().emit(std::move(each));
@@ -53,8 +54,10 @@ OwningOpRef<ModuleOp> importer::importFile(ModelFile &file,
                                            OnFailure onFailure) {
   TensorRoles roles(file, options);
   Graph graph(file.getModel(), reporter);
-  if (reporter.failed() && graph.getNodes().empty())
+  if (reporter.failed() && graph.getNodes().empty()) {
+    reporter.reportRest();
     return nullptr;
+  }
   OwningOpRef<ModuleOp> module = importNeededOutputs(
       graph, file.restoration, options, reporter, report,
       [&](const Graph &part, Reporter &errors, ImportReport &counts) {
@@ -78,10 +81,10 @@ static OwningOpRef<ModuleOp> importOnce(MLIRContext &context, StringRef path,
     return nullptr;
   }
   restoreModule(*file);
-  if (!options.findsWeightsByStorage)
+  if (RoleRules rules(options); !options.findsWeightsByStorage)
     restoreSharing(*file, [&](const std::string &from, const std::string &to) {
-      return chosenRole(options, from) != TensorRole::tied &&
-             chosenRole(options, to) != TensorRole::tied;
+      return rules.roleOf(from) != TensorRole::tied &&
+             rules.roleOf(to) != TensorRole::tied;
     });
   ImportOptions own = options;
   LossFiles losses(*file, options, report);

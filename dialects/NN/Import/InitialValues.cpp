@@ -15,6 +15,7 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/NameIndex.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "llvm/ADT/StringSwitch.h"
 #include <cmath>
@@ -158,8 +159,11 @@ void applyInitRules(MutableArrayRef<Variable> variables,
       reporter.error("unknown initialisation rule " + quote(options.init) +
                      kExpected);
   }
+  auto patterns = lastOfEqualRules(options.initPatterns, [](const auto &entry) {
+    return std::pair<StringRef, StringRef>(entry);
+  });
   std::vector<Rule> rules;
-  for (const auto &[pattern, text] : options.initPatterns) {
+  for (const auto &[pattern, text] : patterns) {
     std::optional<Rule> rule = parseRule(text);
     if (!rule)
       reporter.error("unknown initialisation rule " + quote(text) + kExpected);
@@ -170,17 +174,28 @@ void applyInitRules(MutableArrayRef<Variable> variables,
     return op.getRole() == Role::parameter || op.getRole() == Role::state;
   };
   // A pattern that matches no name means the parameters of a module.
-  std::vector<Selection> selections;
-  for (StringRef pattern : llvm::make_first_range(options.initPatterns))
-    selections.push_back(selectClosest(variables.size(), [&](size_t i) {
-      VariableOp op = variables[i].op;
-      if (isTrained(op) && matchesPattern(pattern, op.getSymName()))
-        return Match::parameter;
-      return op.getRole() == Role::parameter &&
-                     matchesNameOrModule(pattern, op.getSymName())
-                 ? Match::module
-                 : Match::none;
-    }));
+  NameIndex names;
+  for (auto [index, variable] : llvm::enumerate(variables))
+    names.add(index, VariableOp(variable.op).getSymName());
+  std::vector<const Rule *> lastRules(variables.size());
+  for (auto [entry, rule] : llvm::zip(patterns, rules)) {
+    StringRef pattern = entry.first;
+    Selection selected =
+        selectClosest(names.candidatesFor(pattern), [&](size_t i) {
+          VariableOp op = variables[i].op;
+          if (isTrained(op) && matchesPattern(pattern, op.getSymName()))
+            return Match::parameter;
+          return op.getRole() == Role::parameter &&
+                         matchesNameOrModule(pattern, op.getSymName())
+                     ? Match::module
+                     : Match::none;
+        });
+    for (size_t index : selected.indices)
+      lastRules[index] = &rule;
+    if (selected.indices.empty())
+      reporter.error("--init " + pattern + "=" + entry.second +
+                     ": no trained variable matches " + quote(pattern));
+  }
   for (auto [index, variable] : llvm::enumerate(variables)) {
     VariableOp op = variable.op;
     if (!isTrained(op))
@@ -194,21 +209,15 @@ void applyInitRules(MutableArrayRef<Variable> variables,
       if (!value && type.getRank() >= 2)
         value = initialValue(*general, op, variable.purpose, options.seed);
     }
-    for (auto [i, selected] : llvm::enumerate(selections)) {
-      if (!llvm::binary_search(selected.indices, index))
-        continue;
-      if (takesFan(rules[i].scheme) && type.getRank() < 2)
+    if (const Rule *rule = lastRules[index]) {
+      if (takesFan(rule->scheme) && type.getRank() < 2)
         value = neutralValue(variable);
       else
-        value = initialValue(rules[i], op, variable.purpose, options.seed);
+        value = initialValue(*rule, op, variable.purpose, options.seed);
     }
     if (value)
       op.setInitialAttr(value);
   }
-  for (auto [i, entry] : llvm::enumerate(options.initPatterns))
-    if (selections[i].indices.empty())
-      reporter.error("--init " + entry.first + "=" + entry.second +
-                     ": no trained variable matches " + quote(entry.first));
 }
 
 } // namespace importer

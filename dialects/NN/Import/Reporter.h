@@ -6,7 +6,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// All faults of a model are reported in one run, so the importer goes on after
+// The faults of a model are reported in one run, so the importer goes on after
 // an error as far as it makes sense and asks the reporter in the end.
 //
 //===----------------------------------------------------------------------===//
@@ -14,7 +14,7 @@
 #ifndef PARTITA_DIALECTS_NN_IMPORT_REPORTER_H
 #define PARTITA_DIALECTS_NN_IMPORT_REPORTER_H
 
-#include "mlir/IR/Diagnostics.h"
+#include "dialects/Partita/MessageLimit.h"
 #include "mlir/IR/Location.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringRef.h"
@@ -67,8 +67,13 @@ public:
   /// Report a fault. The location is the file; the text names the node.
   void error(const llvm::Twine &what) {
     ++errors;
-    mlir::emitError(fileLoc) << what;
+    if (shown.admit())
+      mlir::emitError(fileLoc) << what;
   }
+  /// Whether advice for the next error is worth computing.
+  bool showsNextError() const { return errors < MessageLimit::kMostShown; }
+  /// Ends a long list of errors with the number of those that were not shown.
+  void reportRest() const { shown.reportRest(fileLoc); }
   /// Note something the user should know; no fault.
   void finding(const llvm::Twine &what) { findings.push_back(what.str()); }
 
@@ -81,6 +86,7 @@ private:
   mlir::Location fileLoc;
   std::vector<std::string> &findings;
   int64_t errors = 0;
+  MessageLimit shown;
 };
 
 } // namespace partita::nn::importer

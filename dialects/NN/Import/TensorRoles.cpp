@@ -96,19 +96,37 @@ static RoleGroup groupOf(Evidence evidence) {
   llvm_unreachable("all evidence is handled");
 }
 
-std::optional<TensorRole> chosenRole(const ImportOptions &options,
-                                     StringRef name) {
-  for (const auto &[pattern, role] : reverse(options.roles))
-    if (pattern != kDoubtfulTensors && matchesNameOrModule(pattern, name))
-      return role;
+RoleRules::RoleRules(const ImportOptions &options) {
+  auto patternOf = [](const auto &rule) { return StringRef(rule.first); };
+  for (const auto &[pattern, role] :
+       lastOfEqualRules(options.roles, patternOf)) {
+    if (pattern == kDoubtfulTensors) {
+      doubtful = role;
+      continue;
+    }
+    patterns.add(rules.size(), pattern);
+    rules.emplace_back(pattern, role);
+  }
+}
+
+std::optional<TensorRole> RoleRules::roleOf(StringRef name) const {
+  SmallVector<size_t> candidates = patterns.candidatesFor(name);
+  for (size_t i : reverse(candidates))
+    if (matchesNameOrModule(rules[i].first, name))
+      return rules[i].second;
   return std::nullopt;
 }
 
-static std::optional<TensorRole> roleOfDoubtful(const ImportOptions &options) {
-  for (const auto &[pattern, role] : reverse(options.roles))
-    if (pattern == kDoubtfulTensors)
-      return role;
-  return std::nullopt;
+SmallVector<StringRef> RoleRules::unusedBy(ArrayRef<std::string> names) const {
+  std::vector<bool> isUsed(rules.size());
+  for (StringRef name : names)
+    for (size_t i : patterns.candidatesFor(name))
+      isUsed[i] = isUsed[i] || matchesNameOrModule(rules[i].first, name);
+  SmallVector<StringRef> unused;
+  for (auto [i, rule] : enumerate(rules))
+    if (!isUsed[i])
+      unused.push_back(rule.first);
+  return unused;
 }
 
 static bool isChosenByFlag(Evidence evidence) {
@@ -117,10 +135,10 @@ static bool isChosenByFlag(Evidence evidence) {
 }
 
 std::optional<TensorRole> TensorRoles::choiceFor(StringRef name) const {
-  std::optional<TensorRole> role = chosenRole(options, name);
+  std::optional<TensorRole> role = rules.roleOf(name);
   const ModuleTensor *restored = file.restoration.find(name);
   if (!role && restored && !restored->sources.empty())
-    return chosenRole(options, restored->sources.front());
+    return rules.roleOf(restored->sources.front());
   return role;
 }
 
@@ -297,7 +315,7 @@ Evidence TensorRoles::overruled(const Tensor &tensor) const {
            ? tensor.proto->dims_size() == 0
            : productOf(dimsOf(*tensor.proto)) > 1))
     return Evidence::chosenWeight;
-  TensorRole role = roleOfDoubtful(options).value_or(TensorRole::guessed);
+  TensorRole role = rules.roleOfDoubtful().value_or(TensorRole::guessed);
   if (role == TensorRole::guessed || !groupOf(found).isDoubtful)
     return found;
   return role == TensorRole::constant ? Evidence::chosenConstant
@@ -402,17 +420,15 @@ void TensorRoles::describe(ImportReport &report, Reporter &reporter) const {
     group.names.push_back(name);
     group.elements += productOf(dimsOf(*tensor.proto));
   }
-  for (const std::string &pattern : make_first_range(options.roles))
-    if (pattern != kDoubtfulTensors && none_of(names, [&](StringRef name) {
-          return matchesNameOrModule(pattern, name);
-        }))
-      reporter.error("--role " + quote(pattern) +
-                     ": no floating-point tensor matches; " +
-                     nearNames("tensors", pattern, names));
+  for (StringRef pattern : rules.unusedBy(names))
+    reporter.error(
+        "--role " + quote(pattern) + ": no floating-point tensor matches; " +
+        (reporter.showsNextError() ? nearNames("tensors", pattern, names)
+                                   : ""));
 
   SmallVector<std::string> doubts;
   for (auto &[evidence, group] : groups) {
-    group.isDoubtful &= !roleOfDoubtful(options);
+    group.isDoubtful &= !rules.roleOfDoubtful();
     report.roles.push_back(group);
     if (evidence == Evidence::separated)
       reporter.finding("layers shared equal tensors, as after an optimiser has "

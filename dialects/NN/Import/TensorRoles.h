@@ -15,6 +15,7 @@
 #ifndef PARTITA_DIALECTS_NN_IMPORT_TENSORROLES_H
 #define PARTITA_DIALECTS_NN_IMPORT_TENSORROLES_H
 
+#include "dialects/NN/IR/NameIndex.h"
 #include "dialects/NN/Import/NodeContext.h"
 #include "dialects/NN/Import/StoredTensors.h"
 #include "dialects/NN/Import/TensorUses.h"
@@ -29,9 +30,24 @@ struct Variable {
   Purpose purpose = Purpose::other;
 };
 
-/// Returns the role that the last matching --role gives a tensor.
-std::optional<TensorRole> chosenRole(const ImportOptions &options,
-                                     llvm::StringRef name);
+/// The --role rules of an import.
+class RoleRules {
+public:
+  explicit RoleRules(const ImportOptions &options);
+
+  /// Returns the role that the last matching rule gives a tensor.
+  std::optional<TensorRole> roleOf(llvm::StringRef name) const;
+  /// Returns the role of the last rule for @doubtful.
+  std::optional<TensorRole> roleOfDoubtful() const { return doubtful; }
+  /// Returns the patterns that match none of `names`.
+  llvm::SmallVector<llvm::StringRef>
+  unusedBy(llvm::ArrayRef<std::string> names) const;
+
+private:
+  std::vector<std::pair<std::string, TensorRole>> rules;
+  PatternIndex patterns;
+  std::optional<TensorRole> doubtful;
+};
 
 class TensorRoles {
 public:
@@ -105,6 +121,7 @@ private:
 
   const ModelFile &file;
   const ImportOptions &options;
+  RoleRules rules{options};
   llvm::MapVector<std::string, Tensor, llvm::StringMap<unsigned>> tensors;
   llvm::StringSet<> needed;
   bool hasFillers = false;

@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/AttentionLoops.h"
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NamePatterns.h"
+#include "dialects/Partita/MessageLimit.h"
 #include "passes/Plan/Apply/BalanceScores.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Apply/SequenceParallel.h"
@@ -81,6 +82,9 @@ public:
         assignShorthand(layer);
     for (const Choice &choice : choices)
       checkUse(choice);
+    Location nowhere = UnknownLoc::get(module.getContext());
+    warnings.reportRest(nowhere, DiagnosticSeverity::Warning);
+    errors.reportRest(nowhere);
     if (anyError)
       return failure();
     module->setAttr(dist::kGridAttr, gridAttr());
@@ -101,7 +105,8 @@ private:
 
   void error(Location loc, const std::string &text) {
     anyError = true;
-    emitError(loc) << text;
+    if (errors.admit())
+      emitError(loc) << text;
   }
 
   /// The three functions repeat a layer; each finding is said once.
@@ -111,7 +116,7 @@ private:
 
   void error(const Layer &layer, Operation *op, const std::string &text) {
     anyError = true;
-    if (isNew(layer, text))
+    if (isNew(layer, text) && errors.admit())
       emitError(op->getLoc()) << text;
   }
 
@@ -158,6 +163,8 @@ private:
 
   void reportUnknownNode(const Choice &choice, const std::string &prefix) {
     anyError = true;
+    if (!errors.admit())
+      return;
     InFlightDiagnostic diagnostic = emitError(choice.loc);
     diagnostic << prefix + quoted(choice.pin.pattern) + "; " +
                       nearNames("nodes", choice.pin.pattern, names);
@@ -194,9 +201,14 @@ private:
   void checkParameter(const PlanParameter &parameter, Location loc) {
     if (variableNames.empty())
       listVariables();
-    if (!variableNames.count(parameter.name))
-      error(loc, "there is no parameter " + quoted(parameter.name) + "; " +
-                     nearNames("parameters", parameter.name, parameterNames));
+    if (!variableNames.count(parameter.name)) {
+      anyError = true;
+      if (errors.admit())
+        emitError(loc) << "there is no parameter " + quoted(parameter.name) +
+                              "; " +
+                              nearNames("parameters", parameter.name,
+                                        parameterNames);
+    }
     for (const std::string &axis : parameter.axes)
       if (sizeOf(axis) == 0)
         error(loc, "parameter " + quoted(parameter.name) +
@@ -453,7 +465,7 @@ private:
         printSplit({item}) + "), so that " + std::to_string(parts - blocks) +
         (parts - blocks == 1 ? " of them has" : " of them have") +
         " no elements";
-    if (isNew(layer, text))
+    if (isNew(layer, text) && warnings.admit())
       emitWarning(op.op->getLoc()) << text;
   }
 
@@ -556,6 +568,7 @@ private:
   std::vector<Choice> choices;
   llvm::MapVector<Operation *, dist::SplitAttr> splits;
   std::set<std::pair<std::string, std::string>> said;
+  MessageLimit errors, warnings;
   bool anyError = false;
   bool anyUnknownNode = false;
   bool hasWarnedOfBatch = false;

@@ -17,6 +17,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/Updates.h"
+#include "dialects/Partita/MessageLimit.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/Pins.h"
 #include "llvm/ADT/MapVector.h"
@@ -40,7 +41,14 @@ struct Parameter {
   Operation *update = nullptr;
   /// Its name, and ONNX names of it that no other parameter has as its own.
   SmallVector<StringRef> names;
+  /// The number of the last --sync rule that matches it.
+  std::optional<size_t> lastRule = {};
 };
+
+/// Only a parameter that is updated or frozen has a sync method.
+bool hasMethod(Parameter &parameter) {
+  return parameter.update || parameter.variable.getRole() == nn::Role::frozen;
+}
 
 class Choices {
 public:
@@ -67,20 +75,27 @@ public:
       }
   }
 
-  void addRule(const SyncRule &rule) {
-    rules.push_back({"--sync " + quoted(rule.text), rule,
-                     parametersMatching(module, rule.pattern)});
+  void addRule(const SyncRule &rule, const ParameterNames &names) {
+    std::string source = "--sync " + quoted(rule.text);
     std::string why = definitionOf(rule.choice.method).whyIllegalIn(module);
-    if (why.empty())
-      return;
-    error(UnknownLoc::get(module.getContext()),
-          rules.back().source + ": " + why);
-    rules.pop_back();
+    if (!why.empty())
+      return error(UnknownLoc::get(module.getContext()), source + ": " + why);
+    Rule &added = rules.emplace_back(Rule{source, rule});
+    for (StringRef name : names.matching(rule.pattern)) {
+      Parameter &parameter = parameters[name];
+      if (!hasMethod(parameter))
+        continue;
+      added.matches |= parameter.update || suitsFrozen(rule.choice.method);
+      parameter.lastRule = rules.size() - 1;
+    }
   }
 
   void addPlan(const Plan &plan) {
-    for (const SyncRule &rule : plan.syncRules)
-      addRule(rule);
+    if (!plan.syncRules.empty()) {
+      ParameterNames names(module);
+      for (const SyncRule &rule : plan.syncRules)
+        addRule(rule, names);
+    }
     for (const PlanParameter &parameter : plan.parameters)
       if (parameter.sync)
         planned.insert({parameter.name,
@@ -90,10 +105,11 @@ public:
 
   LogicalResult run() {
     for (auto &[name, parameter] : parameters)
-      if (parameter.update || parameter.variable.getRole() == nn::Role::frozen)
+      if (hasMethod(parameter))
         choose(name, parameter);
     for (const Rule &rule : rules)
       checkUse(rule);
+    errors.reportRest(UnknownLoc::get(module.getContext()));
     return failure(anyError);
   }
 
@@ -101,7 +117,6 @@ private:
   struct Rule {
     std::string source;
     SyncRule rule;
-    llvm::StringSet<> selected;
     /// Some parameter it matches has what it asks for.
     bool isUsed = false;
     bool matches = false;
@@ -111,7 +126,8 @@ private:
 
   void error(Location loc, const std::string &text) {
     anyError = true;
-    emitError(loc) << text;
+    if (errors.admit())
+      emitError(loc) << text;
   }
 
   /// Whether several ranks have nothing to combine: they hold different parts,
@@ -124,13 +140,7 @@ private:
   }
 
   void choose(StringRef name, Parameter &parameter) {
-    Rule *chosen = nullptr;
-    for (Rule &rule : rules)
-      if (rule.selected.contains(name)) {
-        rule.matches |=
-            parameter.update || suitsFrozen(rule.rule.choice.method);
-        chosen = &rule;
-      }
+    Rule *chosen = parameter.lastRule ? &rules[*parameter.lastRule] : nullptr;
     SyncChoice choice;
     auto plan = planned.end();
     for (StringRef each : parameter.names)
@@ -191,17 +201,22 @@ private:
   }
 
   void checkUse(const Rule &rule) {
-    std::vector<std::string> names;
-    for (const auto &[name, parameter] : parameters)
-      names.push_back(name.str());
     Location loc = UnknownLoc::get(module.getContext());
-    if (!rule.matches)
-      return error(loc,
-                   rule.source +
-                       ": no parameter and no node with "
-                       "parameters matches " +
-                       quoted(rule.rule.pattern) + "; " +
-                       nn::nearNames("parameters", rule.rule.pattern, names));
+    if (!rule.matches) {
+      anyError = true;
+      if (!errors.admit())
+        return;
+      std::vector<std::string> names;
+      for (const auto &[name, parameter] : parameters)
+        names.push_back(name.str());
+      emitError(loc) << rule.source +
+                            ": no parameter and no node with "
+                            "parameters matches " +
+                            quoted(rule.rule.pattern) + "; " +
+                            nn::nearNames("parameters", rule.rule.pattern,
+                                          names);
+      return;
+    }
     if (rule.isUsed || rule.refusals.empty() || anyError)
       return;
     std::string text = rule.source + ": no parameter that it matches can be "
@@ -259,6 +274,7 @@ private:
   llvm::MapVector<StringRef, Parameter, llvm::StringMap<unsigned>> parameters;
   std::vector<Rule> rules;
   std::map<std::string, std::pair<SyncChoice, Location>> planned;
+  MessageLimit errors;
   bool anyError = false;
 };
 

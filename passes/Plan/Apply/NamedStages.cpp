@@ -56,9 +56,12 @@ rulesOfLayers(const StepLayers &layers, ArrayRef<dist::StageRule> rules) {
   if (rules.empty())
     return found;
   recompute::ForwardPass forward(layers.getStep());
-  for (const dist::StageRule &rule : rules) {
-    std::vector<recompute::LayerBlock> blocks =
-        recompute::findBlocks(forward, rule.pattern);
+  recompute::NamedBlocks named(forward);
+  auto distinct = nn::lastOfEqualRules(
+      llvm::to_vector(llvm::make_pointer_range(rules)),
+      [](const dist::StageRule *rule) { return StringRef(rule->pattern); });
+  for (const dist::StageRule &rule : llvm::make_pointee_range(distinct)) {
+    std::vector<recompute::LayerBlock> blocks = named.find(rule.pattern);
     bool isKnown = !blocks.empty();
     for (const recompute::LayerBlock &block : blocks)
       for (Operation *op : block.layers)

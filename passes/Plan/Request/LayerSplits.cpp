@@ -238,7 +238,13 @@ Layers partita::plan::layersOf(ModuleOp module) {
 }
 
 Selection partita::plan::selectLayers(const Layers &layers, StringRef pattern) {
-  return selectClosest(layers.size(), [&](size_t index) {
+  return selectLayers(layers, pattern,
+                      llvm::to_vector(llvm::seq(layers.size())));
+}
+
+Selection partita::plan::selectLayers(const Layers &layers, StringRef pattern,
+                                      ArrayRef<size_t> candidates) {
+  return selectClosest(candidates, [&](size_t index) {
     const Layer &layer = (layers.begin() + index)->second;
     return matchLayer(pattern, {layer.name, layer.node}, layer.parameters);
   });

@@ -77,6 +77,9 @@ Layers layersOf(mlir::ModuleOp module);
 
 /// Selects the layers that `pattern` matches most closely.
 nn::Selection selectLayers(const Layers &layers, llvm::StringRef pattern);
+/// The same among `candidates`, as a NameIndex gives them.
+nn::Selection selectLayers(const Layers &layers, llvm::StringRef pattern,
+                           llvm::ArrayRef<size_t> candidates);
 
 /// Gives the batch role to the loop that runs over samples. An operation takes
 /// its first loop for that, which in a sequence-first model it is not.

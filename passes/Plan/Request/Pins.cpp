@@ -74,9 +74,23 @@ bool Pin::suits(const Layer &layer) const {
 // Pins
 //===----------------------------------------------------------------------===//
 
+/// Indexes the layers by all names that selectLayers matches.
+static nn::NameIndex indexNamesOf(const Layers &layers) {
+  nn::NameIndex names;
+  for (auto [i, layer] : llvm::enumerate(llvm::make_second_range(layers))) {
+    names.add(i, layer.name);
+    names.add(i, layer.node);
+    for (StringRef parameter : layer.parameters)
+      names.add(i, parameter);
+  }
+  return names;
+}
+
 /// Gives `pin` the layers that `pattern` selects.
-static void select(Pin &pin, StringRef pattern, const Layers &layers) {
-  nn::Selection selected = selectLayers(layers, pattern);
+static void select(Pin &pin, StringRef pattern, const Layers &layers,
+                   const nn::NameIndex &names) {
+  nn::Selection selected =
+      selectLayers(layers, pattern, names.candidatesFor(pattern));
   for (size_t index : selected.indices)
     pin.layers.push_back(&(layers.begin() + index)->second);
   // Of a module, only the layers with such dimensions can be meant.
@@ -90,14 +104,15 @@ static void select(Pin &pin, StringRef pattern, const Layers &layers) {
                 (selected.match < nn::Match::module || pin.layers.size() <= 1);
 }
 
-static Pin pinOf(const SplitRule &rule, const Layers &layers) {
+static Pin pinOf(const SplitRule &rule, const Layers &layers,
+                 const nn::NameIndex &names) {
   Pin pin{rule.isInIr ? rule.text : "--split " + quoted(rule.text),
           rule.pattern, rule.items, /*entry=*/nullptr, &rule};
   if (auto found = layers.find(rule.pattern);
       rule.isInIr && found != layers.end())
     pin.layers = {&found->second};
   else
-    select(pin, rule.pattern, layers);
+    select(pin, rule.pattern, layers, names);
   return pin;
 }
 
@@ -121,7 +136,8 @@ static bool carriesOver(const Pin &record) {
 /// Exporters name the nodes of a module differently. Returns the only layer of
 /// an entry's module that has its operation, or null.
 static const Layer *findCounterpart(const PlanLayer &entry,
-                                    const Layers &layers) {
+                                    const Layers &layers,
+                                    const nn::NameIndex &names) {
   auto moduleOf = [](StringRef name) {
     return nn::pathOf(name.rsplit('/').first);
   };
@@ -129,8 +145,9 @@ static const Layer *findCounterpart(const PlanLayer &entry,
     return nullptr;
   std::string module = moduleOf(entry.name);
   SmallVector<const Layer *> found;
-  for (const auto &[name, layer] : layers)
-    if (llvm::any_of(layer.ops,
+  for (size_t index : names.candidatesFor(module))
+    if (const auto &[name, layer] = layers.begin()[index];
+        llvm::any_of(layer.ops,
                      [&](const LayerOp &each) {
                        return each.op->getName().getStringRef() == entry.op;
                      }) &&
@@ -139,7 +156,8 @@ static const Layer *findCounterpart(const PlanLayer &entry,
   return found.size() == 1 ? found.front() : nullptr;
 }
 
-void Pins::addEntries(const Plan &plan, const Layers &layers) {
+void Pins::addEntries(const Plan &plan, const Layers &layers,
+                      const nn::NameIndex &names) {
   llvm::StringMap<const Layer *> byName;
   for (const auto &[name, layer] : layers)
     byName[name] = byName[layer.node] = &layer;
@@ -155,10 +173,10 @@ void Pins::addEntries(const Plan &plan, const Layers &layers) {
       pin.layers = {layer};
       continue;
     }
-    if (const Layer *layer = findCounterpart(entry, layers))
+    if (const Layer *layer = findCounterpart(entry, layers, names))
       pin.layers = {layer};
     else if (!pin.isRecord)
-      select(pin, entry.name, layers);
+      select(pin, entry.name, layers, names);
   }
   if (llvm::none_of(pins, [](const Pin &pin) {
         return pin.isRecord && pin.layers.empty();
@@ -173,9 +191,12 @@ void Pins::addEntries(const Plan &plan, const Layers &layers) {
 }
 
 Pins::Pins(const Plan &plan, const Layers &layers) {
-  addEntries(plan, layers);
+  if (plan.layers.empty() && plan.splitRules.empty())
+    return;
+  nn::NameIndex names = indexNamesOf(layers);
+  addEntries(plan, layers, names);
   for (const SplitRule &rule : plan.splitRules)
-    pins.push_back(pinOf(rule, layers));
+    pins.push_back(pinOf(rule, layers, names));
   for (auto [index, pin] : llvm::enumerate(pins))
     for (const Layer *layer : pin.layers) {
       // A rule that repeats what the plan says leaves its shard sizes alone.
@@ -266,72 +287,85 @@ static bool hasSplit(const Layer &layer, const SplitItems &items) {
 
 bool obeys(ModuleOp planned, ArrayRef<SplitRule> rules) {
   Layers layers = layersOf(planned);
-  return llvm::all_of(rules, [&](const SplitRule &rule) {
-    Pin pin = pinOf(rule, layers);
-    return !pin.layers.empty() &&
-           llvm::all_of(pin.layers, [&](const Layer *layer) {
-             return hasSplit(*layer, rule.items);
-           });
-  });
+  nn::NameIndex names = indexNamesOf(layers);
+  auto textOf = [](const SplitRule &rule) { return StringRef(rule.text); };
+  return llvm::all_of(
+      nn::lastOfEqualRules(rules, textOf), [&](const SplitRule &rule) {
+        Pin pin = pinOf(rule, layers, names);
+        return !pin.layers.empty() &&
+               llvm::all_of(pin.layers, [&](const Layer *layer) {
+                 return hasSplit(*layer, rule.items);
+               });
+      });
 }
 
 //===----------------------------------------------------------------------===//
 // Parameters
 //===----------------------------------------------------------------------===//
 
-/// Returns the closest match of the layers that read `value` or a view of it.
-static nn::Match matchReaders(StringRef pattern, Value value) {
-  nn::Match closest = nn::Match::none;
+/// Lists the layers that read `value` or a view of it.
+static void collectReaders(Value value, SmallVectorImpl<LayerName> &readers) {
   // Gradients carry the names of their layers, too.
   for (Operation *user :
        llvm::make_filter_range(value.getUsers(), nn::isForward)) {
     if (LayerName layer = LayerName::of(user->getLoc()); !layer.name.empty())
-      closest = std::min(closest, nn::matchLayer(pattern, layer));
+      readers.push_back(layer);
     if (isa<nn::ReshapeOp, nn::TransposeOp>(user))
-      closest = std::min(closest, matchReaders(pattern, user->getResult(0)));
+      collectReaders(user->getResult(0), readers);
   }
-  return closest;
 }
 
-llvm::StringSet<> parametersMatching(ModuleOp module, StringRef pattern) {
-  llvm::MapVector<StringRef, nn::VariableOp> parameters;
+ParameterNames::ParameterNames(ModuleOp module) {
+  llvm::MapVector<StringRef, nn::VariableOp> variables;
   for (auto variable : module.getOps<nn::VariableOp>())
     if (llvm::is_contained({nn::Role::parameter, nn::Role::frozen},
                            variable.getRole()))
-      parameters[variable.getSymName()] = variable;
+      variables[variable.getSymName()] = variable;
   llvm::StringMap<SmallVector<Value, 2>> reads;
   module.walk(
       [&](nn::ReadOp read) { reads[read.getVariable()].push_back(read); });
-  std::vector<nn::Match> matches;
-  for (auto [own, variable] : parameters) {
-    SmallVector<StringRef> names = nn::namesOf(variable);
-    llvm::erase_if(names, [&, own = own](StringRef name) {
-      return name != own && parameters.count(name);
-    });
-    if (nn::isEncoded(variable))
-      names.push_back(nn::sourceOf(variable));
+  for (auto [own, variable] : variables) {
+    size_t number = parameters.size();
+    SmallVector<LayerName> &names = parameters[own];
     // A parameter's own names count as much as those of its nodes.
-    nn::Match closest = nn::Match::none;
-    for (StringRef name : names)
-      closest = std::min(closest, nn::matchLayer(pattern, {name, name}));
+    for (StringRef name : nn::namesOf(variable))
+      if (name == own || !variables.count(name))
+        names.push_back({name, name});
+    if (nn::isEncoded(variable))
+      names.push_back({nn::sourceOf(variable), nn::sourceOf(variable)});
     for (Value read : reads[own])
-      closest = std::min(closest, matchReaders(pattern, read));
+      collectReaders(read, names);
+    index.add(number, own);
+    for (LayerName each : names) {
+      index.add(number, each.name);
+      index.add(number, each.node);
+    }
+  }
+}
+
+SmallVector<StringRef> ParameterNames::matching(StringRef pattern) const {
+  ArrayRef<size_t> candidates = index.candidatesFor(pattern);
+  auto nameOf = [&](size_t i) {
+    return parameters.begin()[candidates[i]].first;
+  };
+  std::vector<nn::Match> matches;
+  for (size_t number : candidates) {
+    nn::Match closest = nn::Match::none;
+    for (LayerName each : parameters.begin()[number].second)
+      closest = std::min(closest, nn::matchLayer(pattern, each));
     matches.push_back(closest);
   }
   bool namesLayer = llvm::is_contained(matches, nn::Match::name);
-  nn::Selection selected = nn::selectClosest(parameters.size(), [&](size_t i) {
+  nn::Selection selected = nn::selectClosest(matches.size(), [&](size_t i) {
     // A layer's name is also that of the module, to which its bias belongs.
-    StringRef own = parameters.begin()[i].first;
+    StringRef own = nameOf(i);
     if (namesLayer && own.consume_front(pattern) && own.starts_with("."))
       return std::min(matches[i], nn::Match::name);
     bool isLoose =
         matches[i] == nn::Match::parameter || matches[i] == nn::Match::wildcard;
     return isLoose ? nn::Match::module : matches[i];
   });
-  llvm::StringSet<> names;
-  for (size_t index : selected.indices)
-    names.insert(parameters.begin()[index].first);
-  return names;
+  return llvm::map_to_vector(selected.indices, nameOf);
 }
 
 } // namespace partita::plan

@@ -14,6 +14,7 @@
 #ifndef PARTITA_PASSES_PLAN_REQUEST_PINS_H
 #define PARTITA_PASSES_PLAN_REQUEST_PINS_H
 
+#include "dialects/NN/IR/NameIndex.h"
 #include "passes/Plan/Request/LayerSplits.h"
 #include "passes/Plan/Request/PlanReader.h"
 #include "llvm/ADT/StringSet.h"
@@ -55,7 +56,8 @@ public:
   llvm::ArrayRef<const PlanLayer *> setAside() const { return unused; }
 
 private:
-  void addEntries(const Plan &plan, const Layers &layers);
+  void addEntries(const Plan &plan, const Layers &layers,
+                  const nn::NameIndex &names);
 
   std::vector<Pin> pins;
   std::vector<const PlanLayer *> unused;
@@ -73,10 +75,19 @@ std::vector<SplitRule> rulesInIr(mlir::ModuleOp trained);
 /// A rule without sizes allows shards of any size.
 bool obeys(mlir::ModuleOp planned, llvm::ArrayRef<SplitRule> rules);
 
-/// Returns the parameters, trained or frozen, that a pattern selects by their
-/// own names or by the layers that read them.
-llvm::StringSet<> parametersMatching(mlir::ModuleOp module,
-                                     llvm::StringRef pattern);
+/// The names by which a --sync rule can select the parameters of a module,
+/// trained or frozen: their own, and those of the layers that read them.
+class ParameterNames {
+public:
+  explicit ParameterNames(mlir::ModuleOp module);
+
+  /// Returns the symbols of the parameters that `pattern` selects.
+  llvm::SmallVector<llvm::StringRef> matching(llvm::StringRef pattern) const;
+
+private:
+  llvm::MapVector<llvm::StringRef, llvm::SmallVector<LayerName>> parameters;
+  nn::NameIndex index;
+};
 
 } // namespace partita::plan
 

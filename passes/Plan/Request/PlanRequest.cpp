@@ -7,6 +7,8 @@
 
 #include "passes/Plan/Request/PlanRequest.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/NameIndex.h"
+#include "dialects/Partita/MessageLimit.h"
 #include "passes/Recompute/Recomputation.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -109,8 +111,9 @@ static Plan merge(const PlanRequest &request, Plan plan) {
   plan.overrideWith(settings);
   plan.hasExactBuckets |= flags.bucketBytes > 0;
   plan.flags = flags;
-  plan.splitRules = request.splits;
-  plan.syncRules = request.syncs;
+  auto textOf = [](const auto &rule) { return StringRef(rule.text); };
+  plan.splitRules = nn::lastOfEqualRules(request.splits, textOf);
+  plan.syncRules = nn::lastOfEqualRules(request.syncs, textOf);
   plan.file = request.planFile;
   return plan;
 }
@@ -121,12 +124,15 @@ Plan PlanRequest::merged() const {
 
 FailureOr<Plan> PlanRequest::merged(MLIRContext *context) const {
   bool isSound = true;
+  MessageLimit errors;
   Plan plan =
       givenPlan([&](PlanPosition at, const std::string &text) {
-        emitError(FileLineColLoc::get(context, planFile, at.line, at.column),
-                  text);
+        if (errors.admit())
+          emitError(FileLineColLoc::get(context, planFile, at.line, at.column),
+                    text);
         isSound = false;
       }).value_or(Plan());
+  errors.reportRest(UnknownLoc::get(context));
   if (!isSound)
     return failure();
   plan = merge(*this, std::move(plan));

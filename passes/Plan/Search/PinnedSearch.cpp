@@ -102,13 +102,30 @@ static void fixGridOfRules(SearchOptions &options, const plan::Plan *unpinned) {
 void dropObeyedRules(ModuleOp trained, SearchOptions &options) {
   // The attempt that counts reports whatever is wrong with the options.
   ScopedDiagnosticHandler ignore(trained.getContext(), [](Diagnostic &) {});
-  while (!options.splits.empty() && !options.splits.back().isInIr) {
+  // Each attempt plans the whole model, so only the last few rules are tried
+  // alone. The others are tried all at once, and by bisection if that fails.
+  constexpr size_t kTriedAlone = 4;
+  size_t left = llvm::count_if(
+      options.splits, [](const plan::SplitRule &rule) { return !rule.isInIr; });
+  size_t dropped = 0;
+  bool hasFailed = false;
+  while (left > 0) {
+    size_t count = dropped < kTriedAlone ? 1
+                   : hasFailed           ? (left + 1) / 2
+                                         : left;
     SearchOptions without = options;
-    without.splits.pop_back();
+    without.splits.resize(options.splits.size() - count);
     std::optional<plan::Plan> plan = without.toPlan(trained.getContext());
-    if (!plan || !agrees(trained, *plan, options.splits.back()))
-      return;
-    options.splits.pop_back();
+    if (plan &&
+        agrees(trained, *plan, ArrayRef(options.splits).take_back(count))) {
+      options.splits = std::move(without.splits);
+      dropped += count;
+      left -= count;
+    } else {
+      // One of these rules must stay, and with it all earlier ones.
+      left = count - 1;
+      hasFailed = true;
+    }
   }
 }
 

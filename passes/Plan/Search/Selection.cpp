@@ -34,9 +34,10 @@ static Constraints constraintsOf(const plan::Plan &planned, ModuleOp module) {
   for (const plan::PlanParameter &parameter : planned.parameters)
     if (parameter.sync)
       given.syncs[parameter.name] = parameter.sync->method;
+  plan::ParameterNames names(module);
   for (const plan::SyncRule &rule : planned.syncRules)
-    for (const auto &name : plan::parametersMatching(module, rule.pattern))
-      given.syncs[name.getKey()] = rule.choice.method;
+    for (StringRef name : names.matching(rule.pattern))
+      given.syncs[name] = rule.choice.method;
   return given;
 }
 

@@ -11,6 +11,7 @@
 
 #include "passes/Plan/Request/SplitText.h"
 #include "dialects/NN/IR/NamePatterns.h"
+#include "dialects/NN/IR/NameIndex.h"
 
 #include "Accepted.h"
 
@@ -122,6 +123,47 @@ TEST(SplitText, NearNamesComeNearestFirst) {
             "the nodes are '/fc1/Gemm', '/conv1/Conv', '/conv2/Conv', "
             "'/Relu', ...");
   EXPECT_EQ(nearNames("nodes", "x", {}), "the model has no nodes");
+}
+
+TEST(NameIndex, NoMatchIsMissed) {
+  // These are all texts of up to so many characters.
+  auto textsOf = [](llvm::StringRef alphabet, size_t longest) {
+    std::vector<std::string> texts = {""};
+    for (size_t i = 0; texts[i].size() < longest; ++i)
+      for (char c : alphabet)
+        texts.push_back(texts[i] + c);
+    return texts;
+  };
+  std::vector<std::string> names = textsOf("ab./", 4);
+  std::vector<std::string> patterns = textsOf("ab./*?", 4);
+  NameIndex byName;
+  PatternIndex byPattern;
+  for (auto [i, name] : llvm::enumerate(names))
+    byName.add(i, name);
+  for (auto [i, pattern] : llvm::enumerate(patterns))
+    byPattern.add(i, pattern);
+  for (auto [n, name] : llvm::enumerate(names)) {
+    llvm::SmallVector<size_t> candidates = byPattern.candidatesFor(name);
+    for (auto [p, pattern] : llvm::enumerate(patterns))
+      if (matchesNameOrModule(pattern, name) ||
+          matchLayer(pattern, {name, name}) != Match::none) {
+        ASSERT_TRUE(llvm::binary_search(byName.candidatesFor(pattern), n) &&
+                    llvm::binary_search(candidates, p))
+            << pattern << " matches " << name;
+      }
+  }
+}
+
+TEST(NameIndex, ARuleForOneLayerHasFewCandidates) {
+  NameIndex byName;
+  PatternIndex byPattern;
+  for (size_t i = 0; i < 1000; ++i) {
+    byName.add(i, "layers." + std::to_string(i) + ".mlp/Add");
+    byPattern.add(i, "layers." + std::to_string(i) + ".*");
+  }
+  EXPECT_EQ(byName.candidatesFor("layers.17.*").vec(), std::vector<size_t>{17});
+  EXPECT_TRUE(byName.candidatesFor("layers.17.attention").empty());
+  EXPECT_LE(byPattern.candidatesFor("layers.17.mlp.weight").size(), 2u);
 }
 
 TEST(GridText, AxesAreNamedOrFollowFromTheStyle) {
