@@ -395,7 +395,10 @@ void GridProblem::findNextBest(const search::Choice &choice, Estimate &made,
   double limit = std::max(problem().memoryLimit,
                           search::amountsOf(problem(), choice).memory);
   double chosen = secondsOf(choice, bucketBytes);
-  for (int decision = 0; decision < graph.numDecisions; ++decision) {
+  // Each decision costs a simulation of the whole step, only for the report.
+  constexpr int kMostExplained = 2000;
+  for (int decision = 0;
+       decision < std::min(graph.numDecisions, kMostExplained); ++decision) {
     int best = -1;
     double least = 0;
     for (size_t i = 0; i < options[decision].size(); ++i) {

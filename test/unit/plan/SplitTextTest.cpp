@@ -10,8 +10,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Request/SplitText.h"
-#include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/NameIndex.h"
+#include "dialects/NN/IR/NamePatterns.h"
 
 #include "Accepted.h"
 
