@@ -149,6 +149,8 @@ void Graph::build(const Opsets &opsets, StringRef prefix) {
                    " nodes after inlining the model's functions; if an export "
                    "has unrolled a Python loop, as over time steps or samples, "
                    "shorten the loop or replace it with tensor operations");
+    // Without nodes the import ends here, and reports no further errors.
+    nodes.clear();
     return;
   }
   nameNodes(prefix);
