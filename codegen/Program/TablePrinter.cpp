@@ -116,11 +116,11 @@ LogicalResult TablePrinter::collect() {
       }
     return success();
   };
-  auto find = [](std::vector<Place> &list, StringRef name) -> Place & {
-    for (Place &place : list)
-      if (place.op.getName() == name)
-        return place;
-    return list.emplace_back();
+  llvm::StringMap<size_t> inputRows, gradientRows;
+  auto find = [](std::vector<Place> &list, llvm::StringMap<size_t> &rows,
+                 StringRef name) -> Place & {
+    auto [row, isNew] = rows.try_emplace(name, list.size());
+    return isNew ? list.emplace_back() : list[row->second];
   };
   for (const Group &group : schedule.groups) {
     for (const Phase &phase : group.phases)
@@ -130,12 +130,12 @@ LogicalResult TablePrinter::collect() {
         Place *place = nullptr;
         switch (buffer.purpose()) {
         case spmd::Purpose::input:
-          place = &find(inputs, buffer.name());
+          place = &find(inputs, inputRows, buffer.name());
           if (phase.kind == spmd::Phase::step)
             place->last = buffer.op();
           break;
         case spmd::Purpose::gradient:
-          place = &find(gradients, buffer.name());
+          place = &find(gradients, gradientRows, buffer.name());
           break;
         case spmd::Purpose::variable:
           place = &variables[buffer.name()];

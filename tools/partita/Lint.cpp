@@ -63,8 +63,9 @@ static void describeModel(ModuleOp module, const nn::ImportReport &report) {
   auto [elements, count] = frontend::countParameters(module);
   llvm::outs() << "parameters  " << count << " with " << elements
                << " elements\n";
+  SymbolTable symbols(module);
   for (const std::string &name : report.parameters)
-    if (auto variable = module.lookupSymbol<nn::VariableOp>(name))
+    if (auto variable = symbols.lookup<nn::VariableOp>(name))
       llvm::outs() << "  " << name << ' ' << variable.getType() << '\n';
   printRoles(report.roles);
   for (const std::string &finding : report.findings)
