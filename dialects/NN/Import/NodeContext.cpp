@@ -430,8 +430,23 @@ Value NodeContext::literal(const Constant &constant) {
   return create<ConstantOp>(constant.toAttribute());
 }
 
+/// A few reshapes in a row stay, since patterns and splits follow their steps.
+/// But passes look through such a run from each of its members, so a long one
+/// begins anew at its source.
+static Value shortenReshapes(Value value) {
+  constexpr int kLongestRun = 32;
+  Value source = value;
+  int length = 0;
+  for (; auto before = source.getDefiningOp<ReshapeOp>(); ++length)
+    source = before.getX();
+  return length < kLongestRun ? value : source;
+}
+
 Value NodeContext::reshape(Value value, ArrayRef<int64_t> shape) {
-  if (!value || shapeOf(value) == shape)
+  if (!value)
+    return value;
+  value = shortenReshapes(value);
+  if (shapeOf(value) == shape)
     return value;
   return create<ReshapeOp>(
       RankedTensorType::get(shape, tensorType(value).getElementType()), value);

@@ -14,6 +14,7 @@ LINK is one of:
   layer   a linear layer named layers.I, and its activation
   noise   a random tensor that is added to itself, and reaches the model only
           after the last link
+  view    two reshapes that undo each other
   misfit  a matmul whose weight has the wrong shape
 """
 import sys
@@ -47,6 +48,9 @@ def write_chain(link, count, path):
             x = node("Relu", linear(x, f"layers.{i}"))
         elif link == "noise":
             x = node("Add", x, x)
+        elif link == "view":
+            for shape in [-1, 2, 4], [-1, 8]:
+                x = node("Reshape", x, node("Constant", value_ints=shape))
         else:
             x = node("Add", x, linear(stem, f"layers.{i}", rows=3))
     if link == "noise":
