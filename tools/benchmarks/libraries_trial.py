@@ -20,8 +20,8 @@ from torch import Tensor
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 
 from partita_torch import InputError, export
-from partita_torch.driver import error_in
-from partita_torch.training.runs import read_metrics
+from partita_torch.driver import run
+from partita_torch.training.metrics_file import MetricsFile
 
 TRAINS, REFUSED, WRONG, FAILS, LEFT_OUT = (
     "trains",
@@ -76,13 +76,10 @@ def in_partita(
         "--clip-norm 1 --no-shuffle --target cpu --ranks 2 --threads 1 --max-restarts 0 --cache-dir cache",
         "export model.run --format torch -o trained.safetensors",
     ):
-        subprocess.run(
-            [partita, *command.split()],
-            check=True,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-    lines = read_metrics(Path("model.run/metrics.jsonl"))["history"]
+        _, fault = run([partita, *command.split()])
+        if fault:
+            raise subprocess.CalledProcessError(1, command, stderr=fault)
+    lines = MetricsFile(Path("model.run/metrics.jsonl")).read()["history"]
     start = flat_weights(step)
     step.load_state_dict(load_file("trained.safetensors"), strict=False)
     return torch.tensor(
@@ -96,7 +93,7 @@ def distance(found: Tensor, right: Tensor) -> float:
 
 def cause_in(text: str) -> str:
     """Returns the first clause of an error, without the folders of this machine."""
-    line = error_in(text).partition("\n")[0]
+    line = text.partition("\n")[0]
     return re.sub(r"(?<!\w)/\S*/", "", line).partition("; ")[0][:200]
 
 
