@@ -64,8 +64,10 @@ static constexpr int kGuardSignal = SIGALRM;
 /// Returns a command that waits for kGuardSignal, and then aborts by a new
 /// login.
 static Words guardOf(const DetachedProcess &mpirun) {
+  // When the launcher dies, the signal comes once for each of its threads.
   Words command = {"sh", "-c",
-                   "trap 'kill -9 $!; exec \"$@\" >/dev/null 2>&1' ALRM; "
+                   "trap 'trap \"\" ALRM; kill -9 $!; "
+                   "exec \"$@\" >/dev/null 2>&1' ALRM; "
                    "sleep 999999999 & wait",
                    "sh"};
   llvm::append_range(command,
