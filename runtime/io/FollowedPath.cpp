@@ -28,3 +28,10 @@ std::string FollowedPath::get() const {
   std::string now = presentPathOf(folder);
   return now.empty() || openedAs.empty() || now == openedAs ? given : now;
 }
+
+std::string FollowedPath::anchor() const {
+  if (openedAs.empty())
+    return given;
+  return std::filesystem::canonical("/proc/self/fd") /
+         std::to_string(folder.get());
+}

@@ -23,6 +23,9 @@ public:
   /// Returns the new path after a rename, and else the one that was given.
   std::string get() const;
   bool hasMoved() const { return get() != given; }
+  /// Returns a path that leads to the folder while this object lives, also for
+  /// a child process and across a rename.
+  std::string anchor() const;
 
 private:
   const std::string given;

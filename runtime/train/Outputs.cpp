@@ -114,9 +114,7 @@ RunCheckpoints partita::openCheckpoints(const Options &options,
   return result;
 }
 
-void partita::writeStatus(const Options &options, const RunStatus &ending) {
-  if (options.status.empty())
-    return;
+void partita::writeStatus(const std::string &path, const RunStatus &ending) {
   const char *outcome = ending.cause == Cause::pause ? "paused"
                         : ending.exitCode == 0       ? "finished"
                         : ending.exitCode > 128      ? "stopped"
@@ -130,8 +128,7 @@ void partita::writeStatus(const Options &options, const RunStatus &ending) {
   for (const auto &[key, value] : ending.findings)
     status[key] = value;
   try {
-    writeFile(options.status, dumpJson(status) + '\n', /*syncs=*/true,
-              FileKind::output);
+    writeFile(path, dumpJson(status) + '\n', /*syncs=*/true, FileKind::output);
   } catch (const Error &error) {
     std::fprintf(stderr, "warning: %s\n", error.what());
   }

@@ -50,8 +50,8 @@ struct RunStatus {
   std::map<std::string, std::string> findings;
 };
 
-/// Writes the file of --status, if any; does not throw.
-void writeStatus(const Options &options, const RunStatus &ending);
+/// Writes the file of --status; does not throw.
+void writeStatus(const std::string &path, const RunStatus &ending);
 
 } // namespace partita
 

@@ -48,8 +48,9 @@ int Supervisor::conclude(bool isFirst) const {
     return 0;
   bool hasFailed = failure.raised() && cause != Cause::pause;
   int code = hasFailed ? 1 : signal ? 128 + signal : 0;
-  if (isFirst && !halted)
-    writeStatus(job.options,
+  if (isFirst && !halted && !job.options.status.empty())
+    writeStatus(std::filesystem::path(statusFolder.get()) /
+                    std::filesystem::path(job.options.status).filename(),
                 {code, stepsDone, job.savedStep,
                  failure.raised() ? std::optional(cause.load()) : std::nullopt,
                  failure.message(), job.findings});

@@ -13,8 +13,10 @@
 #ifndef PARTITA_RUNTIME_TRAIN_SUPERVISOR_H
 #define PARTITA_RUNTIME_TRAIN_SUPERVISOR_H
 
+#include "io/FollowedPath.h"
 #include "trace/Watchdog.h"
 #include "train/Job.h"
+#include <filesystem>
 
 namespace partita {
 
@@ -72,6 +74,8 @@ private:
   const std::string executable;
   Job &job;
   Failure &failure;
+  const FollowedPath statusFolder{
+      std::filesystem::path(job.options.status).parent_path()};
   /// This is the cause of `failure`.
   std::atomic<Cause> cause{Cause::other};
 

@@ -103,14 +103,23 @@ def foreign_record():
         assert sorted(os.listdir("thesis")) == ["pids", "run"]
 
 
-def abandon(run):
+def abandon(run, *flags):
     """Leaves steps 3 and 4 of a run only on its host."""
-    train(*far(), "--steps", 2, run=run)
+    train(*far(), *flags, "--steps", 2, run=run)
     Path("hold").touch()
-    with Job(*far(), "--steps", 4, run=run) as job:
+    with Job(*far(), *flags, "--steps", 4, run=run) as job:
         job.until(lambda: [*Path("far").glob("*/outputs/status/status.json")])
     os.remove("hold")
-    assert checkpoint(run) == 2
+    assert metric("step", run) == [1, 2]
+
+
+def steps_in(folder):
+    return sorted(int(each.name[5:]) for each in Path(folder).glob("step-*"))
+
+
+def contents_of(folder):
+    files = filter(Path.is_file, Path(folder).rglob("*"))
+    return {each.relative_to(folder): each.read_bytes() for each in files}
 
 
 def job_of_a_copy():
@@ -118,11 +127,109 @@ def job_of_a_copy():
     shutil.copytree("first", "second", symlinks=True)
     assert "is a copy of" in partita("stop", "second")
     assert checkpoint("second") == 2
-    # To the copy, this looks like a move to another disk. Both get the steps.
     os.rename("first", "renamed")
-    for run in "second", "renamed":
+    assert "is a copy of" in partita("stop", "second")
+    # To the copy, this looks like a move to another disk. Both get the steps.
+    os.renames("renamed", "away/first")
+    shutil.rmtree("second")
+    shutil.copytree("away/first", "second", symlinks=True)
+    os.renames("away/first", "further/first")
+    for run in "second", "further/first":
         assert "after step 4" in partita("stop", run)
-    assert checkpoint("second") == checkpoint("renamed") == 4
+        assert checkpoint(run) == 4
+    shutil.rmtree("far")
+
+
+def job_is_superseded():
+    """The run goes on here while its host does not answer."""
+    for then in "stop", "train":
+        abandon(then)
+        down = runs.write_script("down", "exit 255")
+        train("--ssh", down, "--steps", 3, run=then, saying="may still be")
+        assert "finished" in partita("status", then, "--ssh", down)
+        if then == "stop":
+            said = partita("stop", then)
+        else:
+            said = train(*far(), "--steps", 5, run=then)
+        assert "whose checkpoints are kept in" in said, said
+        assert steps_in(f"{then}/earlier/1/checkpoints") == [2, 4]
+        assert 4 not in steps_in(f"{then}/checkpoints")
+        assert "kept in" not in train(*far(), "--steps", 6, run=then)
+        shutil.rmtree("far")
+
+
+def job_has_lost_its_folder():
+    abandon("early", "--checkpoint", "common")
+    train("--checkpoint", "common", "--restart", "--steps", 1, run="late")
+    before = contents_of("common")
+    assert "whose checkpoints are kept in" in partita("stop", "early")
+    assert contents_of("common") == before
+    assert steps_in("early/earlier/1/checkpoints") == [2, 4]
+    own = "its own are in 'common/earlier-1'"
+    train("--checkpoint", "common", "--steps", 3, run="early", saying=own)
+    shutil.rmtree("far")
+
+
+def work_of_another_user():
+    """The records are edited, so that the test needs no second account."""
+    train("--checkpoint", "group", "--steps", 2, run="theirs")
+    mark = Path("group/.run")
+    mark.write_text("\n".join([*mark.read_text().splitlines()[:3], "guest"]))
+    before = contents_of("group")
+    for more in [], ["--restart"]:
+        flags = "--checkpoint", "group", "--steps", 4, *more
+        train(*flags, run="ours", code=1, saying="of the user guest")
+    assert contents_of("group") == before
+    shutil.copytree("group", "taken")
+    train("--checkpoint", "taken", "--steps", 4, run="ours", saying="resumed")
+
+    abandon("busy")
+    record = Path("busy/.partita/job.json")
+    record.write_text(
+        json.dumps(json.loads(record.read_text()) | {"user": "guest"})
+    )
+    shutil.rmtree("far")
+    refusal = "the job that guest has started"
+    assert refusal in partita("status", "busy", code=1)
+    train(*far(), "--steps", 6, run="busy", code=1, saying=refusal)
+
+
+def results_of_a_sweep():
+    flags = "--validation-split", 0.1, "--eval-every", 2, "--keep-best", "best"
+    train(*flags, "--steps", 6, run="longer")
+    expected = Path("longer/trained.onnx").read_bytes()
+    Path("events").mkdir()
+    Path("events/events.out.tfevents.1.other").touch()
+    more = "--tensorboard", "events", "--steps", 2
+    for run, how in ("shorter", []), ("anew", ["--restart"]):
+        train(*flags, *more, *how, run=run)
+        assert "step 6, the best" in partita("export", "longer")
+        assert Path("longer/trained.onnx").read_bytes() == expected
+    assert Path("events/events.out.tfevents.1.other").exists()
+
+
+def name_goes_to_another_run():
+    train("--steps", 2, run="other")
+    before = contents_of("other")
+    for where in [], far():
+        with Job(*where, *FOREVER, "--checkpoint-every", 5, run="live") as job:
+            advances(job, "live")
+            os.rename("live", "moved")
+            os.rename("other", "live")
+            job.ends(1, "renamed")
+        os.rename("live", "other")
+        assert contents_of("other") == before
+        partita("stop", "moved")
+        shutil.rmtree("moved")
+    shutil.rmtree("far")
+
+
+def launcher_is_killed():
+    with Job(*far(), *OFTEN, run="orphan") as job:
+        advances(job, "orphan")
+    while "running" in partita("status", "orphan"):
+        time.sleep(0.2)
+    assert "stopped" in partita("stop", "orphan")
     shutil.rmtree("far")
 
 
@@ -148,6 +255,11 @@ def outside_checkpoints():
         refusal = "of which this one is a copy"
         train(*flags("one"), 4, *more, run="two/run", code=1, saying=refusal)
     assert "continues" not in train(*flags("two"), 4, run="two/run")
+    shutil.copytree("one/run", "trial", symlinks=True)
+    os.rename("one/run", "one/baseline")
+    train(
+        *flags("one"), 4, run="trial", code=1, saying="one/baseline', of which"
+    )
     train(*flags("one"), 6, run="pod", saying="continues the checkpoints of")
     with Job(*flags("one"), 10**9, run="pod") as job:
         job.until(lambda: "resumed" in job.said() or metric("step", "pod")[9:])

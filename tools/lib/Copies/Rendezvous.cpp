@@ -11,11 +11,11 @@
 #include "runtime/base/CommandLine.h"
 #include "runtime/base/HostShare.h"
 #include "tools/lib/Launch/Connection.h"
+#include "tools/lib/Launch/DirectoryIdentity.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/SHA256.h"
 #include "llvm/Support/xxhash.h"
-#include <pwd.h>
 #include <thread>
 
 namespace partita::copies {
@@ -53,18 +53,13 @@ int firstPortOf(const Launch &launch) {
   return 20000 + int(llvm::xxh3_64bits(launch.job) % 9000);
 }
 
-std::string userName() {
-  const passwd *user = getpwuid(geteuid());
-  return user ? user->pw_name : std::to_string(geteuid());
-}
-
 std::string proofOf(const Launch &launch, const char *role,
                     const std::string &challenge) {
   // A key stands in for the user, who may have other names on other nodes.
   llvm::StringRef key = std::getenv(kJobKeyVariable);
   return llvm::toHex(llvm::SHA256::hash(llvm::arrayRefFromStringRef(
       encode({role, challenge, launch.job, key.str(),
-              key.empty() ? userName() : ""}))));
+              key.empty() ? launch::userName() : ""}))));
 }
 
 void note(const std::string &text) {
@@ -318,7 +313,7 @@ Peer findLeader(const Request &request) {
       !hasAddress ? "That name has no IPv4 address here"
       : hasMetOther
           ? "What listens there is of another job or another user than " +
-                userName() + ", or has another PARTITA_JOB_KEY"
+                launch::userName() + ", or has another PARTITA_JOB_KEY"
           : "It has not started or has given up, or a firewall is "
             "in between",
       kAdvice));

@@ -100,8 +100,9 @@ Connection::Connection(std::string host, const RemoteOptions &options,
     throw Error("host " + name + ": '" + options.ssh +
                 "' did not run a command there");
   if (directory.front() != '/')
-    throw NoWorkingDirectory("host " + name + ": " + directory +
-                             "; make room, or give another --remote-dir");
+    throw NoWorkingDirectory(
+        "host " + name + ": " + directory +
+        "; give a --remote-dir that you can write, on a disk with room");
   heard = std::chrono::steady_clock::now();
   numConnections = 1;
   attempts = 0;
@@ -235,8 +236,10 @@ void Connection::push(const Words &local, const std::string &remote,
 
 void Connection::pull(const std::string &remote, const std::string &local,
                       Words flags) {
-  flags.insert(flags.end(), {"--fsync", "--partial-dir=.partial",
-                             "--keep-dirlinks", name + ":./", local + "/"});
+  // The umask of this host decides the modes, as for a job that runs here.
+  flags.insert(flags.end(),
+               {"--fsync", "--chmod=ugo=rwX", "--partial-dir=.partial",
+                "--keep-dirlinks", name + ":./", local + "/"});
   complete(rsync(remote, flags));
 }
 

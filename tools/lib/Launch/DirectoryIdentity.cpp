@@ -13,7 +13,9 @@
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/xxhash.h"
 #include <fcntl.h>
+#include <filesystem>
 #include <nlohmann/json.hpp>
+#include <pwd.h>
 #include <random>
 #include <sys/stat.h>
 
@@ -81,15 +83,45 @@ std::string drawId() {
   return llvm::formatv("{0:x-8}{1:x-8}", entropy(), entropy());
 }
 
+bool holdsRun(const std::string &directory, const std::string &id) {
+  Json there = readIdentityOf(directory);
+  return readOwner(there).id == id &&
+         InodeStamp::of(directory).isRecordedIn(there);
+}
+
+/// Corrects the path of a run that has another name in the same folder now.
+void followRename(Owner &run) {
+  namespace fs = std::filesystem;
+  if (run.id.empty() || holdsRun(run.path, run.id))
+    return;
+  std::error_code error;
+  for (fs::directory_iterator each(fs::path(run.path).parent_path(), error),
+       end;
+       each != end; each.increment(error))
+    if (holdsRun(each->path(), run.id)) {
+      run.path = each->path();
+      return;
+    }
+}
+
 } // namespace
+
+std::string userName() {
+  const passwd *user = getpwuid(geteuid());
+  return user ? user->pw_name : std::to_string(geteuid());
+}
+
+DirectoryIdentity DirectoryIdentity::read(const std::string &run) {
+  const Json stored = readIdentityOf(run);
+  return {readOwner(stored), readOwner(memberOf(stored, "original")),
+          hexadecimalOrEmpty(stringOrEmpty(memberOf(stored, "unmarked_stem")))};
+}
 
 DirectoryIdentity DirectoryIdentity::establish(const std::string &run,
                                                bool isFromRelease) {
   const Json stored = readIdentityOf(run);
   InodeStamp stamp = InodeStamp::of(run);
-  DirectoryIdentity identity{
-      readOwner(stored), readOwner(memberOf(stored, "original")),
-      hexadecimalOrEmpty(stringOrEmpty(memberOf(stored, "unmarked_stem")))};
+  DirectoryIdentity identity = read(run);
   if (identity.self.id.empty() && isFromRelease) {
     identity.unmarkedStem =
         llvm::utohexstr(llvm::xxh3_64bits(hostName() + run));
@@ -98,11 +130,13 @@ DirectoryIdentity DirectoryIdentity::establish(const std::string &run,
       identity.original = {
           hexadecimalOrEmpty(llvm::StringRef(MappedFile(file).text()).trim()),
           hostName(), run};
-  } else if (!identity.self.id.empty() && !stamp.isRecordedIn(stored)) {
-    identity.original = std::exchange(identity.self, {});
-    if (identity.findOriginal() != Original::gone)
-      identity.unmarkedStem.clear();
   }
+  bool isNewCopy = !identity.self.id.empty() && !stamp.isRecordedIn(stored);
+  if (isNewCopy)
+    identity.original = std::exchange(identity.self, {});
+  followRename(identity.original);
+  if (isNewCopy && identity.findOriginal() != Original::gone)
+    identity.unmarkedStem.clear();
   identity.self = {identity.self.id.empty() ? drawId() : identity.self.id,
                    hostName(), run};
 
@@ -121,9 +155,7 @@ DirectoryIdentity DirectoryIdentity::establish(const std::string &run,
 DirectoryIdentity::Original DirectoryIdentity::findOriginal() const {
   if (original.id.empty())
     return Original::none;
-  Json there = readIdentityOf(original.path);
-  if (readOwner(there).id == original.id &&
-      InodeStamp::of(original.path).isRecordedIn(there))
+  if (holdsRun(original.path, original.id))
     return Original::present;
   return original.host == hostName() ? Original::gone : Original::unknown;
 }

@@ -31,6 +31,8 @@ struct DirectoryIdentity {
   /// launcher has used the directory before.
   static DirectoryIdentity establish(const std::string &run,
                                      bool isFromRelease);
+  /// Only reads it. The ids are "" for a directory that has none.
+  static DirectoryIdentity read(const std::string &run);
 
   /// This says which run a directory held, and where.
   struct Owner {
@@ -48,7 +50,8 @@ struct DirectoryIdentity {
   enum class Original : std::uint8_t {
     /// There is none.
     none,
-    /// It is still at its path, so this directory is a second run.
+    /// It is still at its path or beside that, so this directory is a second
+    /// run.
     present,
     /// It was on this host and has gone, as after a move to another disk.
     gone,
@@ -61,6 +64,9 @@ struct DirectoryIdentity {
   /// names began with this hash of the run's path. It is "" for a later run.
   std::string unmarkedStem;
 };
+
+/// Returns the name of this process's user, or else its number.
+std::string userName();
 
 } // namespace partita::launch
 

@@ -11,6 +11,7 @@
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
 #include "tools/lib/Launch/Mirror.h"
+#include "tools/lib/Launch/OutsideFolder.h"
 #include "tools/lib/Launch/ReplicaSettings.h"
 #include "tools/lib/Launch/SiteJobs.h"
 #include "llvm/ADT/StringExtras.h"
@@ -36,7 +37,9 @@ std::optional<JobRecord> JobRecord::read(const std::string &run) {
                    {},
                    {},
                    memberOf(json, "relay") == true,
-                   memberOf(json, "open") == true};
+                   memberOf(json, "open") == true,
+                   memberOf(json, "superseded") == true,
+                   stringOrEmpty(memberOf(json, "user"))};
   for (const auto &[name, directory] : memberOf(json, "hosts").items())
     if (HostList parsed; parseHosts(name, parsed).empty())
       record.directories[name] = stringOrEmpty(directory);
@@ -85,8 +88,20 @@ void JobRecord::write(const RunDirectory &directory) const {
                {"hosts", directories},
                {"outputs", flags},
                {"relay", hasRelay},
-               {"open", isOpen}};
+               {"open", isOpen},
+               {"superseded", isSuperseded},
+               {"user", user}};
   writeFile(RunDirectory::jobRecordOf(directory.path()), dumpJson(json) + '\n');
+}
+
+void JobRecord::supersede(const RunDirectory &directory) {
+  std::optional<JobRecord> record = read(directory.path());
+  if (!record || !record->isOpen || !record->belongsTo(directory)) {
+    fs::remove(RunDirectory::jobRecordOf(directory.path()));
+    return;
+  }
+  record->isSuperseded = true;
+  record->write(directory);
 }
 
 /// Returns the hosts that have ranks, which get a signal.
@@ -144,19 +159,35 @@ static void saveAndStop(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
   }
 }
 
+/// Returns true if another run has since taken a folder of these outputs.
+static bool areTakenOver(const Flags &flags, const RunDirectory &run) {
+  return llvm::any_of(flags, [&](const Flag &flag) {
+    return (flag.name == "--checkpoint" || flag.name == "--keep-best") &&
+           !run.contains(flag.value) &&
+           OutsideFolder(run.identity(), flag.value).isOthers();
+  });
+}
+
 void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
                const Flags &flags, const RunDirectory &run,
                const RemoteOptions &options) {
   saveAndStop(hosts, hasRelay, options);
+  std::string folder = flags.find("--checkpoint").value_or("");
+  bool isTakenOver = areTakenOver(flags, run);
   for (Connection *host : hosts) {
     host->killRanks();
-    if (Mirror mirror(*host, flags, run); mirror.isUnfinished())
+    if (Mirror mirror(*host, flags, run); mirror.isUnfinished() && !isTakenOver)
       mirror.finish();
+    else if (std::optional<std::string> aside = mirror.setAsideUnfetched(
+                 isTakenOver ? 0 : stepOfNewestCheckpoint(folder)))
+      options.say("note", "the run does not go on from its earlier job on " +
+                              host->name + ", whose checkpoints are kept in '" +
+                              *aside + "'");
   }
   std::vector<CheckpointIndex> rescues;
-  if (hasRelay)
+  if (hasRelay && !isTakenOver &&
+      !JobRecord::read(run.path()).value_or(JobRecord()).isSuperseded)
     rescues = collectRescues(hosts);
-  std::string folder = flags.find("--checkpoint").value_or("");
   if (!rescues.empty() &&
       rescues.front().state.step > stepOfNewestCheckpoint(folder))
     writeFile(joinPath(folder, kRescueFile),
@@ -166,26 +197,35 @@ void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
 EarlierJob::EarlierJob(JobRecord given, const RunDirectory &run,
                        RemoteOptions remote)
     : record(std::move(given)), run(run), options(std::move(remote)) {
+  std::string names =
+      llvm::join(llvm::make_first_range(record.directories), ", ");
   if (!record.belongsTo(run)) {
-    options.say(
-        "note",
-        "this directory is a copy of '" + record.run +
-            "', and leaves the job on " +
-            llvm::join(llvm::make_first_range(record.directories), ", ") +
-            " to that run");
+    options.say("note", "this directory is a copy of '" + record.run +
+                            "', and leaves the job on " + names +
+                            " to that run");
     return;
   }
+  bool isOthers =
+           record.id == run.identity().self.id && record.user != userName(),
+       isHidden = false;
   options.earlierDirectories = record.directories;
   for (const std::string &name : llvm::make_first_range(record.directories))
     try {
       hosts.emplace_back(name, options, run, throwIfInterrupted,
                          Connection::Purpose::visit);
     } catch (const NoEarlierDirectory &error) {
-      options.say("note", error.what());
+      isHidden = true;
+      if (!isOthers)
+        options.say("note", error.what());
     } catch (const Error &error) {
       unreachable.push_back("the run's earlier job may still be running, but " +
                             std::string(error.what()));
     }
+  if (isOthers && isHidden)
+    throw Error("the job that " + record.user +
+                " has started for this run may still be running on " + names +
+                ", where only that user can see it; let them run partita stop, "
+                "or work on a copy of the directory");
 }
 
 int64_t lastStepIn(llvm::StringRef metrics) {
@@ -203,7 +243,11 @@ void EarlierJob::describe() {
         std::max(step, lastStepIn(llvm::join(
                            host.askLines("tail -n 5 outputs/metrics/*"), "")));
   std::string progress = step > 0 ? " at step " + std::to_string(step) : "";
-  if (!busy.empty())
+  if (!busy.empty() && record.isSuperseded)
+    options.say("running", "on " + namesOf(busy) + progress +
+                               ", but the run has gone on without that job; "
+                               "partita stop ends it");
+  else if (!busy.empty())
     options.say("running", "on " + namesOf(busy) + progress +
                                ", without a launcher; the same command takes "
                                "the job up, and partita stop ends it");

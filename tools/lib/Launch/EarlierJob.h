@@ -34,15 +34,23 @@ struct JobRecord {
   bool hasRelay = false;
   /// This is true until the job has ended and its outputs are here.
   bool isOpen = true;
+  /// If set, the run has gone on elsewhere while the job could not be reached.
+  bool isSuperseded = false;
+  /// This user has started the job. It is "" up to version 0.4.0.
+  std::string user = userName();
 
   static std::optional<JobRecord> read(const std::string &run);
   /// Returns false for the record in a copy, whose job stays with the original.
   bool belongsTo(const RunDirectory &directory) const;
   void write(const RunDirectory &directory) const;
+  /// Notes that a job without a record begins. The last record stays if its job
+  /// may still be running, so that status and stop find that.
+  static void supersede(const RunDirectory &directory);
 };
 
 /// Lets the ranks on these hosts save and stop, and fetches the outputs that
 /// `flags` name by absolute paths. Does nothing where no job has left anything.
+/// If later work lies at these paths, the checkpoints go to earlier/N instead.
 void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
                const Flags &flags, const RunDirectory &run,
                const RemoteOptions &options);

@@ -7,6 +7,7 @@
 
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
+#include "tools/lib/Launch/EarlierJob.h"
 #include "tools/lib/Launch/KilledRanks.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/OpenMpi.h"
@@ -49,7 +50,7 @@ public:
              Flags flags) override {
     // Whatever a host still holds of this run becomes stale.
     std::filesystem::remove(directory.mirrorMark());
-    std::filesystem::remove(RunDirectory::jobRecordOf(directory.path()));
+    JobRecord::supersede(directory);
     std::string report = directory.path() + "/.partita/memory";
     std::filesystem::remove(report);
     Words command = {"env", kMemoryReportVariable + ("=" + report)};

@@ -18,6 +18,9 @@ namespace partita::launch {
 
 namespace fs = std::filesystem;
 
+/// This file exists on a host while its outputs may be newer than the copies.
+static const std::string kUnfetched = "unfetched";
+
 Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
     : host(host), run(run),
       checkpoints(flags.find("--checkpoint").value_or("")),
@@ -41,7 +44,7 @@ Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
 
 void Mirror::begin(Flags &flags) {
   store.emplace(checkpoints, /*keep=*/0);
-  std::string script = "true";
+  std::string script = "touch " + kUnfetched;
   for (const Output &output : outputs) {
     // Checkpoints that the host has already are not sent again.
     if (output.remote != kRemoteCheckpoints)
@@ -97,6 +100,25 @@ void Mirror::update() {
 void Mirror::finish() {
   fetch(/*hasEnded=*/true);
   fs::remove(mark);
+  host.run("rm -f " + kUnfetched);
+}
+
+std::optional<std::string> Mirror::setAsideUnfetched(int64_t afterStep) {
+  int64_t newest = 0;
+  if (host.has(kUnfetched))
+    for (llvm::StringRef name : listWholeCheckpoints())
+      if (int64_t step = 0; llvm::to_integer(name.split('-').second, step, 10))
+        newest = std::max(newest, step);
+  if (newest <= afterStep)
+    return std::nullopt;
+  std::string folder = joinPath(run.nextEarlier(), run_files::kCheckpoints);
+  Flags aside = {
+      {{"--checkpoint", folder, CommandLine::Path::outputDirectory}}};
+  Mirror(host, aside, run).fetch(/*hasEnded=*/true);
+  if (isUnfinished())
+    fs::remove(mark);
+  host.run("rm -f " + kUnfetched);
+  return folder;
 }
 
 std::string Mirror::identity() const {
@@ -145,18 +167,18 @@ void Mirror::pull(const Output &output) {
   bool isFile = output.flag.path == CommandLine::Path::outputFile;
   // rsync renames each file that it has received, which a bucket cannot do and
   // which would replace a link or a pipe.
-  if (!isBucketLike(output.local) &&
-      !(isFile &&
-        (fs::is_symlink(output.flag.value) || isDevice(output.flag.value))))
-    return host.pull(output.remote, output.local, filtersOf(output.remote));
-  std::string staging = run.scripts() + "/staging";
+  std::string local = run.anchored(output.local),
+              given = run.anchored(output.flag.value);
+  if (!isBucketLike(local) &&
+      !(isFile && (fs::is_symlink(given) || isDevice(given))))
+    return host.pull(output.remote, local, filtersOf(output.remote));
+  std::string staging = run.anchored(run.scripts()) + "/staging";
   Words filters = filtersOf(output.remote);
-  filters.push_back("--compare-dest=" + output.local);
+  filters.push_back("--compare-dest=" + local);
   fs::remove_all(staging);
   host.pull(output.remote, staging, filters);
   for (const fs::path &file : fs::recursive_directory_iterator(staging))
-    if (fs::path to = output.local / file.lexically_relative(staging);
-        isFolder(file))
+    if (fs::path to = local / file.lexically_relative(staging); isFolder(file))
       makeFolder(to);
     else if (isFile)
       writeFile(to, MappedFile(file).text(), /*syncs=*/true, FileKind::output);
@@ -165,38 +187,40 @@ void Mirror::pull(const Output &output) {
   fs::remove_all(staging);
 }
 
-Words Mirror::selectWholeCheckpoints() {
-  Words filters;
-  for (const std::string &name :
-       host.askLines(kDefineIsWhole + "cd " + kRemoteCheckpoints +
-                     " && for each in step-*[0-9]; do is_whole && echo $each; "
-                     "done"))
-    filters.push_back("--include=/" + name + "/***");
-  filters.emplace_back("--exclude=*");
-  return filters;
+Words Mirror::listWholeCheckpoints() {
+  return host.askLines(kDefineIsWhole + "cd " + kRemoteCheckpoints +
+                       " && for each in step-*[0-9]; do is_whole && "
+                       "echo $each; done");
 }
 
 void Mirror::fetch(bool hasEnded) {
   if (!store)
     store.emplace(checkpoints, /*keep=*/0);
+  // The old name of a renamed run may be another run's before this has ended.
+  const std::string folder = run.anchored(checkpoints);
   std::string script = "mkdir -p";
   for (const Output &output : outputs)
     script += " " + output.remote;
   if (!hasEnded) {
     script += "; checkpoints=" + std::string(kRemoteCheckpoints) + " known=";
-    for (const fs::path each : listCheckpoints(checkpoints))
+    for (const fs::path each : listCheckpoints(folder))
       script += each.filename();
     script += "; " + kDefineIsWhole + kHoldCheckpoints;
   }
   host.run(script);
 
   std::string incoming =
-      (isBucketLike(checkpoints) ? run.scripts() : checkpoints) + "/.incoming";
+      (isBucketLike(folder) ? run.anchored(run.scripts()) : folder) +
+      "/.incoming";
   fs::remove_all(incoming);
-  Words filters = hasEnded ? selectWholeCheckpoints() : Words();
-  filters.push_back("--compare-dest=" + checkpoints);
+  Words filters = {"--compare-dest=" + folder};
+  if (hasEnded) {
+    for (const std::string &name : listWholeCheckpoints())
+      filters.push_back("--include=/" + name + "/***");
+    filters.emplace_back("--exclude=*");
+  }
   // A bucket keeps no times, by which rsync would know the files that are here.
-  if (isBucketLike(checkpoints))
+  if (isBucketLike(folder))
     filters.emplace_back("--size-only");
   host.pull(hasEnded ? kRemoteCheckpoints : "outgoing", incoming, filters);
   // In this order, the metrics here always reach the newest checkpoint.
@@ -205,27 +229,28 @@ void Mirror::fetch(bool hasEnded) {
     if (output.remote != kRemoteCheckpoints &&
         (hasEnded || !isDevice(output.flag.value)))
       pull(output);
-  publishCheckpoints(incoming);
+  publishCheckpoints(incoming, folder);
   fs::remove_all(incoming);
 }
 
 /// `incoming` has a directory for each checkpoint of the host, with those files
 /// that are new or differ.
-void Mirror::publishCheckpoints(const std::string &incoming) const {
+void Mirror::publishCheckpoints(const std::string &incoming,
+                                const std::string &folder) const {
   std::vector<fs::path> arrived(fs::directory_iterator(incoming), {});
   llvm::sort(arrived, std::greater<>());
-  Words kept, present = listCheckpoints(checkpoints);
+  Words kept, present = listCheckpoints(folder);
   for (const fs::path &from : arrived) {
-    fs::path to = kept.emplace_back(checkpoints / from.filename());
+    fs::path to = kept.emplace_back(folder / from.filename());
     if (!llvm::is_contained(present, to) && store)
       store->adopt(from, from.filename());
     else
       for (const fs::path &file : fs::directory_iterator(from))
         movePath(file, to / file.filename());
   }
-  syncFolder(checkpoints);
+  syncFolder(folder);
   auto count = int64_t(kept.size());
-  for (const std::string &old : listCheckpoints(checkpoints)) {
+  for (const std::string &old : listCheckpoints(folder)) {
     if (!store || kept.empty() || llvm::is_contained(kept, old) ||
         !fileExists(joinPath(old, kIndexFile)))
       continue;

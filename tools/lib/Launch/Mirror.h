@@ -34,6 +34,9 @@ public:
   void finish();
   /// Whether a launcher began this mirror and did not finish it.
   bool isUnfinished() const;
+  /// Fetches checkpoints that no launcher has fetched into earlier/N, if one is
+  /// past `afterStep`, since `begin` would delete them. Returns their folder.
+  std::optional<std::string> setAsideUnfetched(int64_t afterStep);
 
 private:
   struct Output {
@@ -48,9 +51,10 @@ private:
   /// Sends rank 0 what the run's caller has answered.
   void sendReplies();
   void pull(const Output &output);
-  /// Returns the filters of rsync that choose the host's whole checkpoints.
-  Words selectWholeCheckpoints();
-  void publishCheckpoints(const std::string &incoming) const;
+  /// Returns the names of the host's whole checkpoints.
+  Words listWholeCheckpoints();
+  void publishCheckpoints(const std::string &incoming,
+                          const std::string &folder) const;
   std::string identity() const;
 
   Connection &host;

@@ -188,7 +188,7 @@ void MpiLauncher::record(const HostList &placement, const Flags &flags,
   std::vector<Connection *> hosts = cluster.connectionsTo(placement);
   if (remote.areCopies ||
       llvm::all_of(hosts, [](Connection *host) { return host->isLocal; })) {
-    fs::remove(RunDirectory::jobRecordOf(directory.path()));
+    JobRecord::supersede(directory);
     return;
   }
   JobRecord record{directory.identity().self.id,

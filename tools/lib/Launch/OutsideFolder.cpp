@@ -1,4 +1,4 @@
-//===- OutsideFolder.cpp - An output folder beside the run ----------------===//
+//===- OutsideFolder.cpp - A run's folder outside its directory -----------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -7,36 +7,60 @@
 
 #include "tools/lib/Launch/OutsideFolder.h"
 #include "partita/types.h"
+#include "runtime/checkpoint/Store.h"
+#include "runtime/io/File.h"
 #include <fstream>
 
 namespace partita::launch {
 
-OutsideFolder::OutsideFolder(const RunDirectory &run, std::string path)
+OutsideFolder::OutsideFolder(const DirectoryIdentity &run, std::string path)
     : run(run), path(std::move(path)) {
   std::ifstream lines(markFile());
-  for (std::string *line : {&id, &place, &markedAt})
+  for (std::string *line : {&id, &place, &markedAt, &user})
     std::getline(lines, *line);
 }
 
 bool OutsideFolder::isOwn() const {
-  const DirectoryIdentity &identity = run.identity();
-  return !id.empty() && (id == identity.self.id || id == identity.original.id);
+  return !id.empty() && (id == run.self.id || id == run.original.id);
 }
 
-void OutsideFolder::refuseIfOriginals(const std::string &flag) const {
-  const DirectoryIdentity &identity = run.identity();
+bool OutsideFolder::isOriginals() const {
   // A folder that was copied together with the run has another path.
-  if (id == identity.original.id && markedAt == path &&
-      identity.findOriginal() == DirectoryIdentity::Original::present)
-    throw Error(flag + ": '" + path + "' belongs to the run '" +
-                identity.original.path +
+  return !id.empty() && id == run.original.id && markedAt == path;
+}
+
+void OutsideFolder::refuseIfOthers(const std::string &flag) const {
+  std::string subject = flag + ": '" + path + "' belongs to the run ";
+  if (isOriginals() &&
+      run.findOriginal() == DirectoryIdentity::Original::present)
+    throw Error(subject + "'" + run.original.path +
                 "', of which this one is a copy; copy that folder too, and "
                 "give its new path to " +
                 flag);
+  if (id != run.self.id && markedAt == path && user != userName() &&
+      (fileExists(joinPath(path, kParametersFile)) ||
+       !listCheckpoints(path).empty()))
+    throw Error(subject + place + " of the user " + user +
+                "; give another folder, which may be a copy of that one. If "
+                "that run was yours, remove '" +
+                markFile() + "'");
+}
+
+std::string OutsideFolder::findOwnPart() const {
+  if (run.self.id.empty() || !isOthers())
+    return path;
+  std::string found;
+  for (int number = 1;; ++number) {
+    std::string earlier = path + "/earlier-" + std::to_string(number);
+    if (!isFolder(earlier))
+      return found;
+    if (OutsideFolder(run, earlier).isOwn())
+      found = earlier;
+  }
 }
 
 std::string OutsideFolder::ownMark() const {
-  return run.identity().self.mark() + path + '\n';
+  return run.self.mark() + path + '\n' + userName() + '\n';
 }
 
 } // namespace partita::launch

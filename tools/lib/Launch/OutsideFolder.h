@@ -1,4 +1,4 @@
-//===- OutsideFolder.h - An output folder beside the run ------------------===//
+//===- OutsideFolder.h - A run's folder outside its directory -------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -8,7 +8,7 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_OUTSIDEFOLDER_H
 #define PARTITA_TOOLS_LIB_LAUNCH_OUTSIDEFOLDER_H
 
-#include "tools/lib/Launch/RunDirectory.h"
+#include "tools/lib/Launch/DirectoryIdentity.h"
 
 namespace partita::launch {
 
@@ -16,27 +16,37 @@ namespace partita::launch {
 /// its owner if it lies outside the run directory.
 class OutsideFolder {
 public:
+  static constexpr char kMark[] = ".run";
+
   /// `path` is absolute.
-  OutsideFolder(const RunDirectory &run, std::string path);
+  OutsideFolder(const DirectoryIdentity &run, std::string path);
 
   /// Releases up to 0.4.0 left no mark beside checkpoints.
   bool isUnmarked() const { return id.empty(); }
+  /// A copy of a run also owns what is marked as its original's.
   bool isOwn() const;
-  /// Throws `Error` if the run is a copy, and the folder still serves its
-  /// original. `flag` has named the folder.
-  void refuseIfOriginals(const std::string &flag) const;
+  bool isOthers() const { return !isUnmarked() && !isOwn(); }
+  /// Returns true for the very folder of the run's original, and false for a
+  /// copy of that.
+  bool isOriginals() const;
+  /// Throws `Error` if the folder still serves the run's original, or holds the
+  /// work of another user. `flag` has named the folder.
+  void refuseIfOthers(const std::string &flag) const;
+  /// Returns the folder, unless another run has taken it. Then this returns the
+  /// earlier-N to which that run has moved this one's files, or else "".
+  std::string findOwnPart() const;
 
   /// Returns "HOST:PATH" of the run that the mark names.
   const std::string &owner() const { return place; }
-  std::string markFile() const { return path + "/.run"; }
+  std::string markFile() const { return path + "/" + kMark; }
   /// Returns the mark that would make the folder this run's.
   std::string ownMark() const;
 
 private:
-  const RunDirectory &run;
+  const DirectoryIdentity &run;
   const std::string path;
-  /// The last of these is the path that the folder had when it was marked.
-  std::string id, place, markedAt;
+  /// The folder had the path `markedAt` when a run of `user` marked it.
+  std::string id, place, markedAt, user;
 };
 
 } // namespace partita::launch

@@ -42,7 +42,8 @@ static void describeEnd(const std::string &run, const RemoteOptions &remote) {
           (message.empty() ? "" : ": " + message));
 }
 
-/// Calls `visit` if a job has outlived its launcher, and returns true then.
+/// Calls `visit` if a job has outlived its launcher. Returns true if that was
+/// the run's last job.
 static bool withEarlierJob(
     const std::string &run, RemoteOptions remote,
     llvm::function_ref<void(EarlierJob &, const JobRecord &)> visit) {
@@ -56,9 +57,11 @@ static bool withEarlierJob(
   if (!job.hasHosts())
     return false;
   visit(job, *record);
-  if (!job.unreachable.empty())
+  if (!job.unreachable.empty() && !record->isSuperseded)
     throw Error(llvm::join(job.unreachable, "; "));
-  return true;
+  for (const std::string &host : job.unreachable)
+    remote.say("note", host);
+  return !record->isSuperseded;
 }
 
 static llvm::Error catching(llvm::function_ref<void()> work) {

@@ -76,6 +76,16 @@ void RunDirectory::requireInPlace() const {
                 followed->get() + "'");
 }
 
+std::string RunDirectory::anchored(const std::string &path) const {
+  return path == root || contains(path)
+             ? followed->anchor() + path.substr(root.size())
+             : path;
+}
+
+std::string RunDirectory::nextEarlier() const {
+  return firstFree(pathOf(run_files::kEarlier) + "/");
+}
+
 void RunDirectory::requireFitness() const {
   if (isBucketLike(scripts()) && !canHoldRun(scripts()))
     throw Error("the file system of '" + root +
@@ -98,6 +108,12 @@ std::optional<LockHolder> findLockHolder(const std::string &run) {
                                    lockOf(run), ignored))
     holder.pid = 0;
   return holder;
+}
+
+std::string firstFree(const std::string &prefix) {
+  for (int number = 1;; ++number)
+    if (std::string path = prefix + std::to_string(number); !fileExists(path))
+      return path;
 }
 
 std::string absolutePath(const std::string &path) {

@@ -62,6 +62,9 @@ public:
   /// its outputs then lead elsewhere. The second function throws `Error`.
   bool hasMoved() const { return followed->hasMoved(); }
   void requireInPlace() const;
+  /// Returns a form of an absolute path that stays in this run, if it lies
+  /// there, even if the directory is renamed while the path is in use.
+  std::string anchored(const std::string &path) const;
 
   const DirectoryIdentity &identity() const { return own; }
 
@@ -74,6 +77,8 @@ public:
   bool contains(const std::string &path) const {
     return path.rfind(root + "/", 0) == 0;
   }
+  /// Returns the first earlier/N that does not exist.
+  std::string nextEarlier() const;
   std::string program() const { return root + "/program/train"; }
   /// The working directory of MPI ranks on this host.
   std::string localRanks() const { return root + "/.partita/ranks"; }
@@ -103,6 +108,9 @@ struct LockHolder {
 
 /// Returns who has locked a run directory, if anybody holds the lock now.
 std::optional<LockHolder> findLockHolder(const std::string &run);
+
+/// Returns `prefix` with the first number from 1 that names no file.
+std::string firstFree(const std::string &prefix);
 
 /// `path` from the root, without a final slash. Its last name stays, even if it
 /// is a link, because readers go by the extension.

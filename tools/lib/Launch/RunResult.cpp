@@ -10,6 +10,7 @@
 #include "runtime/io/Json.h"
 #include "runtime/io/Safetensors.h"
 #include "runtime/io/TrainingNotes.h"
+#include "tools/lib/Launch/OutsideFolder.h"
 #include "llvm/ADT/StringExtras.h"
 #include <filesystem>
 #include <nlohmann/json.hpp>
@@ -120,14 +121,19 @@ static std::optional<SavedWeights> resultOf(const fs::path &run) {
         return path;
     return "";
   };
-  if (std::optional<SavedWeights> best = savedIn(placeOf("--keep-best"))) {
+  auto ownPartOf = [&,
+                    identity = DirectoryIdentity::read(run)](const char *flag) {
+    std::string folder = placeOf(flag);
+    return folder.empty() ? "" : OutsideFolder(identity, folder).findOwnPart();
+  };
+  if (std::optional<SavedWeights> best = savedIn(ownPartOf("--keep-best"))) {
     best->areBest = true;
     return best;
   }
   // After a kill, a checkpoint is newer than what an earlier start has saved.
   std::optional<SavedWeights> saved = savedIn(placeOf("--save"));
   std::optional<SavedWeights> newer = checkpointIn(
-      placeOf("--checkpoint"), saved ? saved->step.value_or(INT64_MAX) : -1);
+      ownPartOf("--checkpoint"), saved ? saved->step.value_or(INT64_MAX) : -1);
   return newer ? newer : saved;
 }
 

@@ -20,13 +20,6 @@ namespace partita::launch {
 
 namespace fs = std::filesystem;
 
-/// Returns `prefix` with the first number from 1 that names no file.
-static fs::path firstFree(const std::string &prefix) {
-  for (int number = 1;; ++number)
-    if (fs::path path = prefix + std::to_string(number); !fs::exists(path))
-      return path;
-}
-
 static std::string textOf(const fs::path &file) {
   return fs::is_regular_file(file) ? std::string(MappedFile(file).text()) : "";
 }
@@ -43,7 +36,7 @@ RunStart::RunStart(const RunDirectory &run, const Flags &flags)
       hasEarlierStart(fileExists(run.pathOf(run_files::kConfig))) {
   for (const char *flag : {"--checkpoint", "--keep-best"})
     if (std::optional<OutsideFolder> folder = findOutside(flag))
-      folder->refuseIfOriginals(flag);
+      folder->refuseIfOthers(flag);
   // The program would find another writer too, but only after it is compiled.
   if (Path checkpoints = pathOf("--checkpoint"); isFolder(checkpoints))
     leaseCheckpoints(checkpoints);
@@ -124,7 +117,8 @@ std::vector<fs::path> RunStart::listWork() const {
       inputsRecordOf(run));
   if (Path events = pathOf("--tensorboard"); isFolder(events))
     for (const auto &file : fs::directory_iterator(events))
-      if (llvm::StringRef(file.path().filename().string())
+      if (file.path().extension() == ".partita" &&
+          llvm::StringRef(file.path().filename().string())
               .starts_with("events.out."))
         work.push_back(file.path());
   if (Path adapter = run.pathOf(run_files::kAdapter); isAdapterFolder(adapter))
@@ -138,7 +132,7 @@ std::vector<fs::path> RunStart::listWork() const {
 }
 
 std::string RunStart::archive(bool takesOutside) {
-  Path earlier = firstFree(run.pathOf(run_files::kEarlier) + "/");
+  Path earlier = run.nextEarlier();
   std::map<Path, Path> beside;
   std::unique_ptr<FolderLease> lease = leaseCheckpoints(pathOf("--checkpoint"));
   for (const Path &path : listWork()) {
@@ -152,6 +146,11 @@ std::string RunStart::archive(bool takesOutside) {
                      path.filename());
     }
   }
+  // By its mark, another run finds what was moved out of its way.
+  for (const char *flag : {"--checkpoint", "--keep-best"})
+    if (std::optional<OutsideFolder> folder = findOutside(flag);
+        folder && folder->isOthers() && beside.count(pathOf(flag)) > 0)
+      move(folder->markFile(), beside[pathOf(flag)] / OutsideFolder::kMark);
   CommandLine::Words places;
   if (fs::exists(earlier))
     places.push_back(quoted(earlier));
@@ -166,7 +165,7 @@ std::optional<OutsideFolder> RunStart::findOutside(const char *flag) const {
   Path folder = pathOf(flag);
   if (folder.empty() || run.contains(folder) || folder == run.path())
     return std::nullopt;
-  return OutsideFolder(run, folder);
+  return OutsideFolder(run.identity(), folder);
 }
 
 void RunStart::markAsOwn(const OutsideFolder &folder) {
@@ -182,13 +181,15 @@ std::string RunStart::claimCheckpoints() {
   std::optional<OutsideFolder> folder = findOutside("--checkpoint");
   if (!folder)
     return "";
+  Path own = folder->isOthers() ? folder->findOwnPart() : "";
   markAsOwn(*folder);
   // A new pod has a new run directory, and must go on all the same.
-  if (folder->isOwn() || folder->isUnmarked() ||
+  if ((!folder->isOthers() && !folder->isOriginals()) ||
       listCheckpoints(pathOf("--checkpoint")).empty())
     return "";
   return "this run continues the checkpoints of " + folder->owner() + " in " +
-         quoted(pathOf("--checkpoint"));
+         quoted(pathOf("--checkpoint")) +
+         (own.empty() ? "" : "; its own are in " + quoted(own));
 }
 
 std::string RunStart::claimBest() {
@@ -203,6 +204,7 @@ std::string RunStart::claimBest() {
   if (!isOwn && fs::exists(best / kParametersFile)) {
     Path earlier = firstFree(best / "earlier-");
     move(best / kParametersFile, earlier / kParametersFile);
+    move(folder->markFile(), earlier / OutsideFolder::kMark);
     note = "the best weights of another run are kept in " + quoted(earlier);
   }
   markAsOwn(*folder);

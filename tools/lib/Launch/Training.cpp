@@ -188,7 +188,9 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
 
 void Supervisor::takeUpEarlierJob() {
   std::optional<JobRecord> record = JobRecord::read(directory.path());
-  if (!record || !record->isOpen)
+  // The hosts of a superseded job may be gone for good, so no start waits for
+  // them again.
+  if (!record || !record->isOpen || record->isSuperseded)
     return;
   // A run directory may come from anywhere, so it chooses no command and no
   // path.
@@ -478,6 +480,9 @@ int Supervisor::run() {
       !isDevice(metrics)) {
     compareWithPrediction(metrics);
     isComplete &= training.writeReport(metrics);
+  } else if (isDevice(metrics) && !isDevice(training.report)) {
+    training.say("note", "there is no report, since that needs a regular file "
+                         "as --metrics");
   }
   if (code > 128)
     training.say("stopped", training.beginsAnew
