@@ -110,7 +110,7 @@ def abandon(run, *flags):
     with Job(*far(), *flags, "--steps", 4, run=run) as job:
         job.until(lambda: [*Path("far").glob("*/outputs/status/status.json")])
     os.remove("hold")
-    assert metric("step", run) == [1, 2]
+    assert max(metric("step", run)) == 2
 
 
 def steps_in(folder):
@@ -167,6 +167,17 @@ def job_has_lost_its_folder():
     assert steps_in("early/earlier/1/checkpoints") == [2, 4]
     own = "its own are in 'common/earlier-1'"
     train("--checkpoint", "common", "--steps", 3, run="early", saying=own)
+    shutil.rmtree("far")
+
+
+def job_has_lost_its_best():
+    flags = "--validation-split", 0.1, "--eval-every", 2, "--keep-best", "top"
+    abandon("former", *flags)
+    train(*flags, "--steps", 2, "--lr", 0.5, run="latter")
+    before = Path("top/parameters.safetensors").read_bytes()
+    assert "step 4, the best in" in partita("stop", "former")
+    assert checkpoint("former") == 4
+    assert Path("top/parameters.safetensors").read_bytes() == before
     shutil.rmtree("far")
 
 

@@ -159,13 +159,21 @@ static void saveAndStop(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
   }
 }
 
-/// Returns true if another run has since taken a folder of these outputs.
-static bool areTakenOver(const Flags &flags, const RunDirectory &run) {
-  return llvm::any_of(flags, [&](const Flag &flag) {
-    return (flag.name == "--checkpoint" || flag.name == "--keep-best") &&
-           !run.contains(flag.value) &&
-           OutsideFolder(run.identity(), flag.value).isOthers();
-  });
+/// Returns true if another run has since taken a folder outside this run.
+static bool isOthers(const std::string &folder, const RunDirectory &run) {
+  return !folder.empty() && !run.contains(folder) &&
+         OutsideFolder(run.identity(), folder).isOthers();
+}
+
+/// Best weights follow the run's earlier ones out of another run's folder.
+static Flags sparingOthersBest(Flags flags, const RunDirectory &run) {
+  if (std::string best = flags.find("--keep-best").value_or("");
+      isOthers(best, run)) {
+    std::string own = OutsideFolder(run.identity(), best).findOwnPart();
+    flags.set({"--keep-best", own.empty() ? run.pathOf(run_files::kBest) : own,
+               Path::outputDirectory});
+  }
+  return flags;
 }
 
 void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
@@ -173,10 +181,12 @@ void takeUpJob(llvm::ArrayRef<Connection *> hosts, bool hasRelay,
                const RemoteOptions &options) {
   saveAndStop(hosts, hasRelay, options);
   std::string folder = flags.find("--checkpoint").value_or("");
-  bool isTakenOver = areTakenOver(flags, run);
+  bool isTakenOver = isOthers(folder, run);
+  const Flags outputs = sparingOthersBest(flags, run);
   for (Connection *host : hosts) {
     host->killRanks();
-    if (Mirror mirror(*host, flags, run); mirror.isUnfinished() && !isTakenOver)
+    if (Mirror mirror(*host, outputs, run);
+        mirror.isUnfinished() && !isTakenOver)
       mirror.finish();
     else if (std::optional<std::string> aside = mirror.setAsideUnfetched(
                  isTakenOver ? 0 : stepOfNewestCheckpoint(folder)))
@@ -205,7 +215,7 @@ EarlierJob::EarlierJob(JobRecord given, const RunDirectory &run,
                             " to that run");
     return;
   }
-  bool isOthers =
+  bool isForeign =
            record.id == run.identity().self.id && record.user != userName(),
        isHidden = false;
   options.earlierDirectories = record.directories;
@@ -215,13 +225,13 @@ EarlierJob::EarlierJob(JobRecord given, const RunDirectory &run,
                          Connection::Purpose::visit);
     } catch (const NoEarlierDirectory &error) {
       isHidden = true;
-      if (!isOthers)
+      if (!isForeign)
         options.say("note", error.what());
     } catch (const Error &error) {
       unreachable.push_back("the run's earlier job may still be running, but " +
                             std::string(error.what()));
     }
-  if (isOthers && isHidden)
+  if (isForeign && isHidden)
     throw Error("the job that " + record.user +
                 " has started for this run may still be running on " + names +
                 ", where only that user can see it; let them run partita stop, "
