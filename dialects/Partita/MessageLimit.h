@@ -9,6 +9,7 @@
 #define PARTITA_DIALECTS_PARTITA_MESSAGELIMIT_H
 
 #include "mlir/IR/Diagnostics.h"
+#include <cstdlib>
 
 namespace partita {
 
@@ -16,23 +17,28 @@ namespace partita {
 /// error for each rule or layer. Only the first few are shown.
 class MessageLimit {
 public:
-  static constexpr int64_t kMostShown = 20;
+  static int64_t mostShown() {
+    constexpr int64_t kUsual = 20;
+    llvm::StringRef showsAll = std::getenv("PARTITA_ALL_ERRORS");
+    return showsAll == "1" ? INT64_MAX : kUsual;
+  }
 
   /// Counts a message, and returns true if it is to be shown. Callers compose
   /// its text only then, since a search for similar names is slow.
-  bool admit() { return ++count <= kMostShown; }
+  bool admit() { return ++count <= mostShown(); }
 
   /// Reports how many messages were not shown, if any.
   void reportRest(mlir::Location loc,
                   mlir::DiagnosticSeverity severity =
                       mlir::DiagnosticSeverity::Error) const {
-    if (count <= kMostShown)
+    if (count <= mostShown())
       return;
-    int64_t rest = count - kMostShown;
+    int64_t rest = count - mostShown();
     loc.getContext()->getDiagEngine().emit(loc, severity)
         << rest << " more "
         << (severity == mlir::DiagnosticSeverity::Error ? "error" : "warning")
-        << (rest == 1 ? " is" : "s are") << " not shown";
+        << (rest == 1 ? " is" : "s are")
+        << " not shown; PARTITA_ALL_ERRORS=1 shows all";
   }
 
 private:

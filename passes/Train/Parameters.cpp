@@ -24,7 +24,7 @@ LogicalResult applyRules(MLIRContext *context, StringRef flag,
                          function_ref<LogicalResult(StringRef)> apply) {
   int64_t failures = 0;
   for (auto [i, rule] : llvm::enumerate(rules)) {
-    if (failures == MessageLimit::kMostShown)
+    if (failures == MessageLimit::mostShown())
       return emitError(UnknownLoc::get(context))
              << flag << ": " << failures
              << " rules have errors, so the remaining " << rules.size() - i

@@ -149,6 +149,7 @@ class Model:
             [self.partita, "compile", self.path, "--quiet"] + self.options
             + options + list(rest),
             capture_output=True, text=True, timeout=300,
+            env={**os.environ, "PARTITA_ALL_ERRORS": "1"},
         )
 
     def layers(self):

@@ -71,7 +71,7 @@ public:
       mlir::emitError(fileLoc) << what;
   }
   /// Whether advice for the next error is worth computing.
-  bool showsNextError() const { return errors < MessageLimit::kMostShown; }
+  bool showsNextError() const { return errors < MessageLimit::mostShown(); }
   /// Ends a long list of errors with the number of those that were not shown.
   void reportRest() const { shown.reportRest(fileLoc); }
   /// Note something the user should know; no fault.
