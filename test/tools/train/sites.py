@@ -45,7 +45,8 @@ def continues_bitwise():
                 said = job.ends(0, "keeps the last state of its replica")
             assert "shared parameters" not in said, said
             for host in 1, 2:
-                left = (hosts.disk(host) / REMOTE).rglob("*")
+                (mark,) = (hosts.disk(host) / REMOTE).glob("*/.owner")
+                left = {*(hosts.disk(host) / REMOTE).rglob("*")} - {mark}
                 files = [each.parts[-2:] for each in left if each.is_file()]
                 assert files == [
                     (f"step-{steps:09d}", f"replica-{host}-0.safetensors")
