@@ -38,7 +38,7 @@ struct RunCheckpoints {
 /// Warns of damaged checkpoints.
 RunCheckpoints openCheckpoints(const Options &options, const Program &program);
 
-/// This is how a run has ended; docs/internals/runs.md describes the file.
+/// This is how a run has ended; see "Status" in docs/reference/file-formats.md.
 struct RunStatus {
   int exitCode = 0;
   std::int64_t step = 0;

@@ -22,8 +22,8 @@ using Words = std::vector<std::string>;
 /// That has the exit code below once the copy that it is to reach has ended.
 constexpr char kRshVariable[] = "PARTITA_RSH";
 constexpr int kCopyIsGone = 254;
-/// With this option, partita-rsh runs mpirun or its daemon such that the stop
-/// signals do not make them kill the ranks.
+/// This option makes partita-rsh run a command with the stop signals blocked.
+/// mpirun and its daemons need that, or they kill the ranks before a save.
 constexpr char kShieldOption[] = "--shield";
 
 struct ProcessOptions {
