@@ -8,7 +8,7 @@ if [ "$(id -u)" = 0 ]; then
   apt-get update -qq
   apt-get install -qq --no-install-recommends python3-venv >/dev/null
   useradd --create-home user
-  sed -n '/^## A first job/,/^## /s/^\$ //p' README.md >~user/job.sh
+  sed -n 's/^\$ //p' README.md >~user/readme.sh
   cp "$0" test/Inputs/models/lenet5.onnx ~user
   cd ~user
   rm -rf /partita
@@ -49,10 +49,13 @@ grep -q "libcudnn.* => $PWD/venv" libraries
 if grep "not found" libraries; then exit 1; fi
 refuses "driver" ./gpu --synthetic --steps 1
 
-bash -ex job.sh | tee said
+bash -ex readme.sh 2>&1 | tee said
 test -s examples/chats.run/adapter/adapter_model.safetensors
 grep -q '"loss"' examples/chats.run/metrics.jsonl
 grep -q '^after: *In short' said
+grep -q '^decision: a pipeline of 8 stages' said
+grep -q '^proved: ' said
+grep -q '^ *equal shares ' said
 
 partita doctor --full --build-for sm_75 | tee said
 grep -Eq '^diloco +ok: linked' said
