@@ -328,6 +328,9 @@ class Cluster:
 
     def remove_hosts(self):
         for child in self.children:
+            # The id of a child that has been waited for may be another's by now.
+            if child.returncode is not None:
+                continue
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)
             child.wait()
