@@ -6,6 +6,7 @@
 # ===----------------------------------------------------------------------===#
 """What lies between two matmuls is one kernel in each pass, and is right."""
 
+import json
 import re
 import sys
 from pathlib import Path
@@ -117,6 +118,24 @@ def test_one_kernel_in_each_pass(gate, precision):
     kernels = re.findall(r'spmd\.launch "([\w.]+)"', step)
     assert kernels.count("nn.fused_rows") == 2, kernels
     assert not {"nn.slice", "nn.concat", "nn.pad"} & set(kernels)
+
+
+def test_a_launch_lists_whole_operands_and_is_priced_by_its_columns():
+    """partita profile allocates the operands that a launch lists."""
+    prepare([unread_third], 20)
+    Path("card.yaml").write_text("groups: [{nodes: 1, devices: 1, kind: h100}]")
+    run(
+        *f"partita simulate model.onnx --batch {BATCH} --loss mse".split(),
+        *["--machine=card.yaml", "--kernels=prices.jsonl"],
+    )
+    prices = map(json.loads, Path("prices.jsonl").read_text().splitlines())
+    (forward,) = (x for x in prices if "tanh" in x["launch"].get("params", {}))
+    launch = forward["launch"]
+    assert launch["inputs"] == [f"{BATCH}x{LENGTH}x60"]
+    assert launch["params"]["columns"] == [40]
+    # The loop also saves the two factors for the backward pass.
+    assert launch["outputs"] == 3 * [f"{BATCH}x{LENGTH}x20"]
+    assert forward["bytes"] == 4 * BATCH * LENGTH * (40 + 3 * 20)
 
 
 @pytest.mark.requires("gcc-x86")

@@ -12,6 +12,7 @@
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Optimizers/Optimizer.h"
+#include <algorithm>
 #include <numeric>
 
 using namespace mlir;
@@ -87,12 +88,22 @@ static double tripsOf(const LaunchShape &shape) {
                        : volumeOf(trips) * shareOfRows(shape);
 }
 
+/// Returns the inputs of a loop, narrowed to the columns that it reads.
+static SmallVector<TensorShape, 4> partsRead(const LaunchShape &shape) {
+  SmallVector<TensorShape, 4> parts = shape.inputs;
+  for (auto [part, columns] : llvm::zip(parts, shape.param("columns")))
+    if (!part.dims.empty())
+      part.dims.back() = std::clamp<int64_t>(columns, 0, part.dims.back());
+  return parts;
+}
+
 /// A loop that skips rows still reads all of its small operands.
 static double loopBytes(const LaunchShape &shape) {
   const double all = volumeOf(shape.param("trips"));
+  const SmallVector<TensorShape, 4> inputs = partsRead(shape);
   double bytes = 0;
   for (const TensorShape &tensor :
-       llvm::concat<const TensorShape>(shape.inputs, shape.outputs))
+       llvm::concat<const TensorShape>(inputs, shape.outputs))
     bytes +=
         tensor.bytes() * (tensor.elements() >= all ? shareOfRows(shape) : 1);
   return bytes;
@@ -104,14 +115,14 @@ static LaunchFeatures fusedFeatures(const LaunchShape &shape) {
   auto count = [&](StringRef name) { return double(shape.number(name)); };
   double elements = tripsOf(shape);
   double streams = 0, still = 0;
-  for (const TensorShape &tensor : shape.inputs)
+  for (const TensorShape &tensor : partsRead(shape))
     (tensor.elements() >= elements ? streams : still) += 1;
   streams += double(shape.outputs.size());
   double others = 0;
   for (const LaunchParam &param : shape.params)
-    if (!llvm::is_contained<StringRef>(
-            {"simple", "div", "sqrt", "exp", "trips", "experts", "limit"},
-            StringRef(param.name)))
+    if (!llvm::is_contained<StringRef>({"simple", "div", "sqrt", "exp", "trips",
+                                        "columns", "experts", "limit"},
+                                       StringRef(param.name)))
       others += double(param.values.front());
   double simple = count("simple"), div = count("div");
   double sqrt = count("sqrt"), exp = count("exp");

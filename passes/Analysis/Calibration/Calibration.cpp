@@ -145,10 +145,11 @@ LaunchPoint readLaunch(const Field &in) {
   std::vector<LaunchParam> params;
   for (const auto &[name, list] : in["params"].members(64)) {
     params.push_back({name, {}});
-    std::vector<Field> numbers = list.elements(64);
+    // A parameter may have a value for each input.
+    std::vector<Field> numbers = list.elements(kMostTensors);
     if (list.expect(!numbers.empty() &&
                         llvm::all_of(numbers, std::mem_fn(&Field::isInteger)),
-                    "a list of 1 to 64 integers"))
+                    "a list of 1 to " + Twine(kMostTensors) + " integers"))
       for (const Field &each : numbers)
         params.back().values.push_back(each.value.get<int64_t>());
   }

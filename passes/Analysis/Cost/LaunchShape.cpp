@@ -110,17 +110,22 @@ std::vector<LaunchParam> paramsOf(Block &body) {
   return params;
 }
 
-/// Narrows the tensors of an nn.fused_rows to the columns that it touches, and
-/// adds its trips to `params`.
-void describeRows(const nn::RowAccesses &loop,
-                  MutableArrayRef<TensorShape> inputs,
+/// Adds the trips of an nn.fused_rows to `params`, and the columns that it
+/// reads of each input. The inputs keep their whole shapes, since `partita
+/// profile` allocates its operands by them.
+void describeRows(const nn::RowAccesses &loop, ArrayRef<TensorShape> inputs,
                   std::vector<LaunchParam> &params) {
   SmallVector<int64_t> touched(inputs.size(), 0);
   for (auto [tensor, start, step] : loop.reads)
     touched[tensor] += std::max<int64_t>(step * loop.columns, 1);
-  for (auto [input, columns] : llvm::zip(inputs, touched))
-    if (columns > 0 && !input.dims.empty())
-      input.dims.back() = std::min(input.dims.back(), columns);
+  LaunchParam columnsRead{"columns", {}};
+  for (auto [input, columns] : llvm::zip(inputs, touched)) {
+    const auto width = int64_t(input.dim(-1));
+    columnsRead.values.push_back(columns > 0 ? std::min(width, columns)
+                                             : width);
+  }
+  if (!inputs.empty())
+    params.push_back(std::move(columnsRead));
   params.push_back({"trips", {loop.rows, loop.columns}});
   if (loop.experts < loop.limit) {
     params.push_back({"experts", {loop.experts}});
