@@ -6,6 +6,7 @@ Checkpoints where nothing can be renamed or linked.
 """
 
 import contextlib
+import glob
 import os
 import random
 import shutil
@@ -56,7 +57,8 @@ def mounted(place="bucket"):
 def finished_steps():
     """This opens no file, which the mount could then not remove."""
     steps = [0]
-    for index in Path("bucket/run").glob("step-*/index.json"):
+    # A bucket's folder vanishes while it is empty, which Path.glob does not expect.
+    for index in map(Path, glob.glob("bucket/run/step-*/index.json")):
         with contextlib.suppress(OSError):
             steps += [int(index.parent.name[5:])] * (index.stat().st_size > 0)
     return steps

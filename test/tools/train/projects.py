@@ -292,7 +292,12 @@ def random_sequences():
                     "failed_restart": ("--restart", "--data", "bad"),
                 }[action]
                 refuse(*same, *wrong, run=run, saying="error")
-                changed = dict(contents(run).items() ^ before.items())
+                after = contents(run)
+                # The lease of a killed job may go, but no new one may stay.
+                for path in before.keys() - after.keys():
+                    if Path(path).name.startswith(".lease-"):
+                        del before[path]
+                changed = dict(after.items() ^ before.items())
                 assert not changed, list(changed)
             assert checkpoint(run) == step == step_of(run / "trained.onnx")
             assert metric("step", run)[:step] == list(range(1, step + 1))
