@@ -99,6 +99,9 @@ def NN_Dialect : DialectWith<"nn", [
   Discardable<"model", StringKind, "module", "The name of the model.">,
   Discardable<"opset", IntegerKind, "module", "The ONNX opset of its file.">,
   Discardable<"producer", StringKind, "module", "The exporter of its file.">,
+  Discardable<"file_digests", DictionaryKind, "module",
+      "For each path of `#nn.file`, `N:HASH`: the XXH3 hash of the file's size "
+      "and first N bytes. No program is emitted from a file that differs.">,
   Discardable<"assumptions", ListKind, "module",
       "The messages of its assumptions, which nn.note_violation refers to.">,
   Discardable<"lost_buffers", ListKind, "module",
