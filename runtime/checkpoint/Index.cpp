@@ -110,6 +110,8 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
                     {"epoch_end", state.owesInspection}};
   if (state.endedBefore > 0)
     root["ended_before"] = state.endedBefore;
+  if (!state.hasWholeBatches)
+    root["short_batches"] = true;
   if (!state.drawn.empty())
     root["own_data"] = {{"epoch", state.samplesOfEpoch},
                         {"drawn", state.drawn}};
@@ -221,6 +223,7 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
   }
   if (root.contains("ended_before"))
     index.state.endedBefore = count(root, "ended_before");
+  index.state.hasWholeBatches = !root.contains("short_batches");
   const Json &owed = memberOf(root, "owes");
   index.state.owesEvaluation = memberOf(owed, "evaluation") == true;
   index.state.owesInspection = memberOf(owed, "epoch_end") == true;

@@ -95,6 +95,9 @@ struct RunState {
   /// If the caller has ended the run, this is the last step that was planned.
   /// Only a start that asks for more steps than that trains on.
   std::int64_t endedBefore = 0;
+  /// True if the run has begun under a release that left out the rest of an
+  /// epoch. It goes on so, since its steps and its schedule count on that.
+  bool hasWholeBatches = false;
 };
 
 /// The checksum of the bytes that are added, however they are divided.

@@ -26,6 +26,7 @@ partita_add_tool(partita
   Profile.cpp
   Report.cpp
   Reproduce.cpp
+  RestEntries.cpp
   Results.cpp
   Simulate.cpp
   SlowPaths.cpp

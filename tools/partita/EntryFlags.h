@@ -25,6 +25,8 @@ struct EntryRequest {
   bool trains = true, evaluates = true;
   /// If the plan cannot run such a shape, it is left out with a warning.
   bool isOptional = false;
+  /// Such an entry takes only the short last batch of another's samples.
+  bool isRest = false;
 };
 
 class EntryFlags {

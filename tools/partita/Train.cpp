@@ -11,6 +11,7 @@
 #include "HostOptions.h"
 #include "Join.h"
 #include "OptionsJson.h"
+#include "RestEntries.h"
 #include "Results.h"
 #include "dialects/NN/IR/AbsentValues.h"
 #include "tools/launcher/Rendezvous/Copies.h"
@@ -280,6 +281,7 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
   else if (!absent.empty() && !training.programFlags.find("--weights"))
     return fail(line.operands[0] + ": " + absent);
   FurtherShapes furtherShapes;
+  addRestEntries(training, compiler, furtherShapes, *model.module);
   if (!furtherShapes.read(compiler.entries, line.operands[0], compiler.options,
                           *model.module))
     return kFailure;

@@ -34,6 +34,7 @@ static bool isRecipe(const std::string &name) {
                                               "--steps",
                                               "--seed",
                                               "--no-shuffle",
+                                              "--drop-last",
                                               "--lr",
                                               "--lr-schedule",
                                               "--warmup",
@@ -122,6 +123,15 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.integer("--steps", "N", "stop after step N of the whole run", o.steps, 0)
       .common("stop after step N of the whole run")
       .identifiesRun(false);
+  line.toggle("--drop-last",
+              "leave out the samples at the end of each epoch that do not "
+              "fill a batch",
+              o.dropsLast);
+  if (!program.target.empty())
+    line.toggle("--ask-for-entries",
+                "if a short batch needs an entry of its own, name that in "
+                "--status and pause, so that the caller can compile it",
+                o.asksForEntries);
   line.integer("--seed", "N",
                "seed of sample order, dropout and synthetic data (default 0)",
                o.seed, 0);
@@ -370,7 +380,8 @@ static std::string summaryOf(const Program &program) {
 
 static std::string epilogueOf(const Program &program) {
   return dataHelp(program) +
-         "\nTraining drops the last batch of an epoch if it is incomplete.\n"
+         "\nThe last batch of an epoch may be short; --drop-last leaves it "
+         "out.\n"
          "The order of the samples depends on the seed, never on the number of "
          "ranks.\nExit codes: 0 done, 1 failed, 2 wrong usage, 128 + n stopped "
          "by signal n.\n";

@@ -51,6 +51,10 @@ struct Options {
   DataOptions data;
   std::optional<std::int64_t> epochs;
   std::optional<std::int64_t> steps;
+  /// If set, an epoch leaves out the samples that do not fill a batch.
+  bool dropsLast = false;
+  /// If set, the caller compiles the entries that short batches lack.
+  bool asksForEntries = false;
   std::uint64_t seed = 0;
   double lr = 0;
   LrSchedule schedule;

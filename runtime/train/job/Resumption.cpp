@@ -188,6 +188,9 @@ private:
 void partita::continueOptions(Options &options, const CheckpointIndex &before,
                               const Program &program) {
   adoptRecipe(options, before.options, program);
+  // Such a run leaves out the rest of an epoch anyway, so this is no change.
+  if (before.state.hasWholeBatches)
+    options.recipe.erase("--drop-last");
   if (options.trains() && options.schedule.table.empty() &&
       before.identity.settings.count(kScheduleTableFlag) > 0)
     throw Error("the run of the checkpoint follows a --schedule-table; give "

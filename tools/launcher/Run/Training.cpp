@@ -63,13 +63,14 @@ struct Status {
       return;
     outcome = stringOrEmpty(memberOf(json, "outcome"));
     unbalanced = stringOrEmpty(memberOf(json, "unbalanced"));
+    entries = stringOrEmpty(memberOf(json, "entries"));
     hasRightKernels = stringOrEmpty(memberOf(json, "kernels")) == "right";
     isRescueUnfit = stringOrEmpty(memberOf(json, "rescue")) == "unfit";
     message = stringOrEmpty(memberOf(json, "message"));
     step = integerOf(memberOf(json, "step")).value_or(0);
   }
 
-  std::string outcome, message, unbalanced;
+  std::string outcome, message, unbalanced, entries;
   int64_t step = 0;
   bool hasRightKernels = false, isRescueUnfit = false;
 };
@@ -346,6 +347,7 @@ Ending Supervisor::launch(const Placement &placement,
                  "in " + training.runDirectory +
                      (hosts.empty() ? "" : " on " + printHosts(hosts)));
   Flags all = flags;
+  all.set({"--ask-for-entries", ""});
   fallbacks->applyTo(all);
   if (placement.options.forGpus &&
       (doubtsKernels || !cache.isChecked(installed, checkedOn())))
@@ -453,6 +455,12 @@ int Supervisor::runWithRestarts() {
     if (hasSaved)
       restarts = 0;
     Status status(pathOf("--status"));
+    if (!status.entries.empty()) {
+      if (!training.addEntries(status.entries))
+        return kFailure;
+      inputs.add(Flags{{{"--entry", status.entries}}});
+      continue;
+    }
     // The other ranks take a lost host for a fault of their own.
     const std::optional<JobFault> fault =
         launcher->hosts().size() < hostsBefore

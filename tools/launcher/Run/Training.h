@@ -86,6 +86,9 @@ public:
   Flags compileFlags, programFlags;
   /// These are the model's further shapes, as they were imported.
   std::vector<mlir::ModuleOp> furtherShapes;
+  /// Adds the entries that a program has asked for in its status. Returns false
+  /// after an error.
+  std::function<bool(llvm::StringRef wanted)> addEntries;
   PipelineOptions pipeline;
   codegen::BuildOptions build;
   std::string runDirectory, cacheDirectory, trainedModel, report;
