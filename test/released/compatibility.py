@@ -331,6 +331,22 @@ def check_job_record():
     assert not folder.exists()
 
 
+def check_run_identity():
+    """This is a copy of a run that stopped in its first epoch, after one step.
+
+    Its checkpoints lie outside of it, and each of its epochs leaves samples out.
+    """
+    identity = Path("net.run/.partita/identity.json")
+    original = json.loads(identity.read_text())["id"]
+    config = Path("net.run/config.yaml")
+    config.write_text(config.read_text().replace("/mnt", os.getcwd()))
+    run("partita", "train", "--config", config, "--steps", "6")
+    expect_same_losses("net.run/metrics.jsonl", "metrics.jsonl")
+    today = json.loads(identity.read_text())
+    assert today["id"] != today["original"]["id"] == original, today
+    assert Path("store/step-000000006").exists()
+
+
 if __name__ == "__main__":
     shutil.rmtree(WORKDIR, ignore_errors=True)
     os.chdir(shutil.copytree(RELEASE, WORKDIR))

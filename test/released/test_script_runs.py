@@ -3,8 +3,9 @@
 """A script that failed under a release finds its run directory and resumes it.
 
 The script failed in its callback after the second of three epochs. Under
-b0e1f10, that callback had changed a weight after the first. These files are
-never regenerated: a failure here is a fault of the product.
+b0e1f10, that callback had changed a weight after the first. Under bb20fd6, it
+had remembered the first. These files are never regenerated: a failure here is a
+fault of the product.
 """
 
 import shutil
@@ -96,3 +97,26 @@ def test_the_call_finds_its_unfinished_run(release, callback):
         atol=1e-5,
     )
     assert ours[3].last_epoch == theirs[3].last_epoch == 6
+
+
+def remembering():
+    """Returns a callback, and what it remembers."""
+    memory = {"steps": [], "sum": torch.zeros(3, 12)}
+
+    def remember(module, figures):
+        memory["steps"].append(figures["step"])
+        memory["sum"] += module[2].weight.detach()
+
+    return remember, memory
+
+
+def test_the_callback_remembers_what_it_saw_under_the_release():
+    shutil.copytree(INPUTS / "bb20fd6/script/Sequential.run", "Sequential.run")
+    (ours, found), (theirs, expected) = remembering(), remembering()
+    result = call(*script(), on_epoch_end=ours)
+    assert Path(result["run_dir"]).name == "Sequential.run"
+    losses = [*loop(*script(), theirs)]
+    log = "Sequential.run/metrics.jsonl"
+    assert metrics("loss", log) == pytest.approx(losses, rel=1e-4)
+    assert found["steps"] == [2, 4, 6]
+    torch.testing.assert_close(found, expected, rtol=1e-3, atol=1e-5)
