@@ -7,6 +7,7 @@
 
 #include "text/TextFile.h"
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdint>
 #include <cstdio>
@@ -14,33 +15,26 @@
 
 using namespace std::string_view_literals;
 
-/// Nothing if the bytes are not valid in `encoding`.
-static std::optional<std::string> toUtf8(std::string_view bytes,
-                                         const char *encoding) {
+/// Converts the bytes up to the first invalid one, and returns whether that was
+/// all of them. Only a byte-order mark declares another encoding than UTF-8.
+static bool toUtf8(std::string_view bytes, std::string &text) {
+  const char *encoding = "UTF-8";
+  for (auto [mark, name] : {std::pair("\xfe\xff"sv, "UTF-16BE"),
+                            {"\xff\xfe"sv, "UTF-16LE"},
+                            {"\0\0\xfe\xff"sv, "UTF-32BE"},
+                            {"\xff\xfe\0\0"sv, "UTF-32LE"}})
+    if (bytes.substr(0, mark.size()) == mark)
+      encoding = name;
   iconv_t converter = iconv_open("UTF-8", encoding);
   if (reinterpret_cast<std::intptr_t>(converter) == -1)
-    return std::nullopt;
-  std::string text(3 * bytes.size(), '\0');
+    return false;
+  text.assign(2 * bytes.size(), '\0');
   char *in = const_cast<char *>(bytes.data()), *out = text.data();
   std::size_t unread = bytes.size(), unused = text.size();
   iconv(converter, &in, &unread, &out, &unused);
   iconv_close(converter);
   text.resize(text.size() - unused);
-  return unread ? std::nullopt : std::optional(std::move(text));
-}
-
-/// By the byte-order mark, or by the zeros around a first ASCII character.
-static const char *wideEncodingOf(std::string_view bytes) {
-  if (bytes.size() < 2)
-    return nullptr;
-  std::string_view first = bytes.substr(0, 2);
-  if (first == "\0\0"sv)
-    return "UTF-32BE";
-  if (first == "\xfe\xff" || first[0] == '\0')
-    return "UTF-16BE";
-  if (first == "\xff\xfe" || first[1] == '\0')
-    return bytes.substr(2, 2) == "\0\0"sv ? "UTF-32LE" : "UTF-16LE";
-  return nullptr;
+  return unread == 0;
 }
 
 static void unifyLineEnds(std::string &text) {
@@ -85,19 +79,20 @@ std::optional<std::string> partita::decodeText(std::string_view bytes,
   if (bytes.size() > limit)
     return refuse("is too large, expected at most " +
                   std::to_string(limit >> 20) + " MiB");
-  const char *wide = wideEncodingOf(bytes);
-  std::optional<std::string> text = toUtf8(bytes, wide ? wide : "UTF-8");
-  if (!text && !wide)
-    text = toUtf8(bytes, "WINDOWS-1252");
-  if (!text || text->find('\0') != text->npos)
-    return refuse("is not text in the encoding UTF-8, UTF-16, UTF-32 or "
-                  "Windows-1252; save it as plain text in UTF-8");
+  std::string text;
+  bool isValid = toUtf8(bytes, text);
+  unifyLineEnds(text);
+  if (std::string_view good = text.c_str();
+      !isValid || good.size() < text.size())
+    return refuse(
+        "is not UTF-8 text in line " +
+        std::to_string(1 + std::count(good.begin(), good.end(), '\n')) +
+        "; save it as plain text with the encoding UTF-8");
   constexpr std::string_view kMark = "\ufeff";
-  if (text->compare(0, kMark.size(), kMark) == 0)
-    text->erase(0, kMark.size());
-  unifyLineEnds(*text);
-  dropCodeFence(*text);
-  if (text->find_first_not_of(" \t\n") == text->npos)
+  if (text.compare(0, kMark.size(), kMark) == 0)
+    text.erase(0, kMark.size());
+  dropCodeFence(text);
+  if (text.find_first_not_of(" \t\n") == text.npos)
     return refuse("is empty");
   return text;
 }

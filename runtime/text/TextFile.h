@@ -23,8 +23,8 @@ namespace partita {
 [[nodiscard]] std::error_code readUpTo(const std::string &path,
                                        std::size_t limit, std::string &bytes);
 
-/// UTF-8 with '\n' as line end, from UTF-8, UTF-16, UTF-32 or Windows-1252.
-/// A byte-order mark and a Markdown code fence are dropped; line numbers stay.
+/// UTF-8 with '\n' as line end, from UTF-8 or what a byte-order mark declares.
+/// That mark and a Markdown code fence are dropped; line numbers stay.
 /// Refuses an empty file, and one above `limit`, a multiple of 1 MiB.
 std::optional<std::string> decodeText(std::string_view bytes, std::size_t limit,
                                       std::string &error);

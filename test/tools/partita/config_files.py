@@ -84,7 +84,6 @@ def spellings():
         YAML,
         YAML.replace("\n", "\r\n").encode("utf-8-sig"),
         YAML.encode("utf-16"),
-        YAML.encode("cp1252"),
         f"---\n{YAML}...\n",
         YAML.replace("micro-batch", "Micro_Batch").replace("lr:", "--lr:"),
         YAML.replace("batch: 8", "batch: 8e0").replace("sgd", "SGD"),
@@ -159,7 +158,8 @@ def errors():
         ("freeze: " + "[" * deep, "nested"),
         ("freeze:\n" + "- " * deep + "a", "nested"),
         ("#" * 2**20 + "\n", "at most 1 MiB"),
-        (b"\x00\x01\xff", "is not text"),
+        (b"\x00\x01\xff", "is not UTF-8 text in line 1"),
+        ("run-dir: Müller\n".encode() + b"# Zo\xeb\n", "line 2; save it as"),
         ("", "is empty"),
     ]:  # fmt: skip
         said = run(f"lint in/net.onnx {config(content)}", 2)

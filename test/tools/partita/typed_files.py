@@ -14,15 +14,8 @@ from pathlib import Path
 
 def saved_forms(text):
     windows = text.replace("\n", "\r\n")
-    for encoding in (
-        "utf-8-sig",
-        "utf-16",
-        "utf-16-le",
-        "utf-16-be",
-        "utf-32",
-        "cp1252",
-    ):
-        yield windows.encode(encoding)
+    for encoding in "utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be":
+        yield ("\ufeff" + windows).encode(encoding)
     yield text.replace("\n", "\r").encode()
     yield f"```text\n{text}\n```\n".encode()
     yield text.replace("  ", "\xa0\xa0").replace(": ", ":\xa0").encode()

@@ -86,7 +86,9 @@ TEST(TextFile, Refusals) {
                               {"\xff\xfe"sv, "empty"},
                               {"\xff\xfe-\0-"sv, "encoding"},
                               {"PK\3\4\0"sv, "encoding"},
-                              {"a\x81"sv, "encoding"}}) {
+                              {"a\0b\0"sv, "line 1;"},
+                              {"M\xc3\xbcller\r\n\r# Zo\xeb\n"sv, "line 3;"},
+                              {"\xff\xfe\n\0\0\xd8"sv, "line 2;"}}) {
     std::string error;
     EXPECT_FALSE(decodeText(bytes, 1 << 20, error));
     EXPECT_NE(error.find(cause), error.npos) << error;
