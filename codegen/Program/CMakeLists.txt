@@ -3,6 +3,7 @@ partita_add_library(PartitaCodegenProgram
   BuildProgram.cpp
   CMakeFile.cpp
   EmitProgram.cpp
+  FileDigests.cpp
   LinkFile.cpp
   LinkedLibraries.cpp
   MeasuringProgram.cpp

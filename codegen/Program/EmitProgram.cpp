@@ -13,6 +13,7 @@
 #include "codegen/Cpu/CpuPrinter.h"
 #include "codegen/Cuda/CudaPrinter.h"
 #include "codegen/Program/CMakeFile.h"
+#include "codegen/Program/FileDigests.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/StageTables.h"
 #include "dialects/SPMD/IR/Entries.h"
@@ -207,7 +208,7 @@ LogicalResult printProgram(ModuleOp module, const EmitOptions &options,
 LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
                           StringRef folder) {
   FailureOr<Schedule> schedule = Schedule::read(module);
-  if (failed(schedule))
+  if (failed(schedule) || failed(verifyFileDigests(module)))
     return failure();
   std::unique_ptr<TargetPrinter> printer = makePrinter(options.target);
   std::string name = programName(module, options);

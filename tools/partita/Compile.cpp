@@ -14,6 +14,7 @@
 #include "GpuTarget.h"
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Program/EmitProgram.h"
+#include "codegen/Program/FileDigests.h"
 #include "codegen/Program/LinkedLibraries.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "dialects/Dist/Machine/HostMemory.h"
@@ -184,6 +185,13 @@ int Compilation::run(const frontend::Model &model, FurtherShapes &further) {
   if (last == Phase::source && frontend::isIrFile(input) &&
       failed(spmd::verifyIsWholeProgram(module)))
     return kFailure;
+  // Passes read small weights, so the file is checked before them.
+  if (failed(codegen::verifyFileDigests(module)))
+    return kFailure;
+  bool writesIr =
+      !saveTemps.empty() || (last != Phase::source && emit == phaseName(last));
+  codegen::recordFileDigests(module, writesIr ? codegen::LinkedBytes::all
+                                              : codegen::LinkedBytes::header);
   if (options.pipeline.forGpus) {
     bool builds = last == Phase::source && emit != "source" && !output.empty();
     if (std::string obstacle = fitToGpus(builds); !obstacle.empty())
@@ -326,13 +334,15 @@ bool Compilation::advance(Phase phase) {
       say() << "pipeline  " << line << '\n';
   }
   auto save = [this](size_t entry, Phase done, ModuleOp saved) {
+    if (saveTemps.empty())
+      return true;
     std::string folder =
         saveTemps + (entry > 0 ? "/" + codegen::stemOfEntry(entry) : "");
-    return saveTemps.empty() ||
-           (makeDirectory(folder) &&
-            writeFile(formatv("{0}/{1}-{2}.mlir", folder, int(done) + 1,
-                              phaseName(done)),
-                      [&](auto &os) { os << textOf(saved); }));
+    codegen::recordFileDigests(saved, codegen::LinkedBytes::all);
+    return makeDirectory(folder) &&
+           writeFile(formatv("{0}/{1}-{2}.mlir", folder, int(done) + 1,
+                             phaseName(done)),
+                     [&](auto &os) { os << textOf(saved); });
   };
   return save(/*entry=*/0, phase, module) &&
          furtherShapes->follow(phase, module, options.pipeline, save);
