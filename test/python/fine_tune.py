@@ -177,6 +177,7 @@ def main():
 
     script = documented(section, "sh").replace("$MODEL", flags.model)
     script = script.replace("length 128", "length 32")
+    script = script.replace(" -o data", " --truncate right -o data")
     script = script.replace(" export ", " export --no-dropout ")
     script = re.sub(r"--batch \d+", f"--batch {size}", script)
     if "Image" in section:

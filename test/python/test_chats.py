@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""The forms of chats, what their loss counts, and warnings of what is lost."""
+"""The forms of chats, what their loss counts, and refusals of what is lost."""
 
 import csv
 import json
@@ -84,8 +84,8 @@ def written():
     return rows
 
 
-def counted(*messages, **columns):
-    tokenize([{"messages": list(messages), **columns}])
+def counted(*messages, flags=(), **columns):
+    tokenize([{"messages": list(messages), **columns}], *flags)
     return re.findall("⟦(.*?)⟧", written()[0], re.DOTALL)
 
 
@@ -223,7 +223,7 @@ def test_calls_keep_their_own_arguments_in_parquet():
     calls = GAUGE, call("vane", {"mast": {"top": 1}})
     rows = [{"messages": [ASK, each]} for each in calls]
     pq.write_table(pa.Table.from_pylist(rows), "rows.parquet")
-    assert "row 1: null arguments" in tokenize("rows.parquet")
+    tokenize("rows.parquet")
     assert '⟦gauge{"pier": 2}</s>⟧' in written()[0]
     assert '⟦vane{"mast": {"top": 1}}</s>⟧' in written()[1]
 
@@ -362,7 +362,8 @@ def test_a_template_that_refuses_a_chat_is_quoted():
 )
 def test_the_loss_counts_answers_up_to_their_end_token(source, first, second):
     save_tokenizer(chat_template=source)
-    assert counted(ASK, HIGH, AGAIN, YES) == [first, second]
+    flags = [] if first.endswith(">") else ["--no-strict"]
+    assert counted(ASK, HIGH, AGAIN, YES, flags=flags) == [first, second]
 
 
 def test_weights_and_prompts_leave_answers_out():
@@ -382,7 +383,6 @@ def test_answers_may_come_first_repeat_and_quote_other_messages():
 def test_an_end_token_in_the_data_does_not_cut_the_answer():
     chat = ASK, call("echo", {"a": "</s>b"}), LEVEL, say("assistant", "a</s>b")
     assert counted(*chat) == ['echo{"a": "</s>b"}</s>', "a</s>b</s>"]
-    assert "2 message(s) spell '</s>'" in tokenize("rows.jsonl")
 
 
 @pytest.mark.parametrize("stops", [[], ["<tool>"]])
@@ -405,7 +405,9 @@ def test_a_result_inside_the_calling_turn_is_not_counted(stops, result):
 def test_the_first_token_of_the_next_turn_may_stop_the_model(stops):
     save_tokenizer(chat_template=template(end=""))
     stop_at(*stops)
-    said = tokenize([{"messages": [ASK, GAUGE, LEVEL, HIGH, AGAIN, YES]}])
+    rows = [{"messages": [ASK, GAUGE, LEVEL, HIGH, AGAIN, YES]}]
+    said = tokenize(rows, status=1)
+    tokenize(rows, "--no-strict")
     assert written()[0].endswith(
         '⟦gauge{"pier": 2}<tool>⟧412 cm<assistant>'
         "⟦High.<user>⟧Sure?<assistant>⟦Yes.⟧"
@@ -494,21 +496,40 @@ CUTS_THOUGHTS = template("{{ m.content.rpartition('</think>')[2] }}")
     ],
     ids="inline-thought thought call arguments role system cut member".split(),
 )
-def test_what_a_template_leaves_out_is_counted(source, messages, lost):
+def test_what_a_template_leaves_out_is_refused(source, messages, lost):
     save_tokenizer(chat_template=source)
-    said = tokenize(
-        [{"messages": chat} for chat in ([ASK, HIGH], *[messages] * 2)]
-    )
-    assert (
-        f"warning: rows.jsonl:2: the chat template leaves out 2 {lost}" in said
-    )
-    assert said.count("leaves out") == 1
+    rows = [{"messages": chat} for chat in ([ASK, HIGH], *[messages] * 2)]
+    message = f"rows.jsonl:2: the chat template leaves out 2 {lost}"
+    said = tokenize(rows, status=1)
+    assert message in said and said.count("leaves out") == 1
+    assert "--chat-template" in said and "--no-strict" in said
+    assert not Path("data").exists()
+    assert f"note: {message}" in tokenize(rows, "--no-strict")
 
 
-def test_tools_that_a_template_leaves_out_are_counted():
+def test_tools_that_a_template_leaves_out_are_refused():
     save_tokenizer(chat_template=template(tools=""))
-    said = tokenize([{"tools": [TOOL], "messages": [ASK, GAUGE]}])
+    said = tokenize([{"tools": [TOOL], "messages": [ASK, GAUGE]}], status=1)
     assert "leaves out 1 of the tools" in said
+
+
+def test_a_template_may_drop_the_thoughts_of_earlier_turns():
+    body = "{{ m.content if loop.last or not m.tool_calls }}" + CALLS
+    for source, chat in [
+        (CUTS_THOUGHTS, [ASK, THINKS, AGAIN, YES]),
+        (template(body), [ASK, GAUGE | {"content": "Hm."}, LEVEL, HIGH]),
+    ]:
+        save_tokenizer(chat_template=source)
+        said = tokenize([{"messages": chat}])
+        assert "leaves out 1 thought(s) of earlier turns" in said
+    # This template never writes the text beside a call.
+    save_tokenizer(chat_template=template(body.replace("loop.last or ", "")))
+    assert "role 'assistant'" in tokenize([{"messages": chat}], status=1)
+
+
+def test_members_that_are_no_text_are_like_unused_columns():
+    said = tokenize([{"messages": [ASK, HIGH | {"language": "en"}]}])
+    assert "1 value(s) of the messages' member 'language' are not used" in said
 
 
 def test_escaped_and_trimmed_text_is_not_taken_for_lost():
@@ -516,17 +537,41 @@ def test_escaped_and_trimmed_text_is_not_taken_for_lost():
         chat_template=template("{{ m.content | trim | tojson(true) }}")
     )
     chat = [say("user", ' Été "à"\n<b>Köln</b> '), say("assistant", "?\n!")]
-    assert "warning" not in tokenize([{"messages": chat}])
+    assert "leaves out" not in tokenize([{"messages": chat}])
 
 
-def test_doubtful_messages_get_a_warning():
+def test_all_faults_of_the_messages_are_named_at_once():
     save_tokenizer(chat_template=harness.CHAT_TEMPLATE)
-    chat = [ASK, say("asistant", "High."), AGAIN, say("assistant", "")]
-    chat[-1]["weight"] = 0.5
-    said = tokenize([{"messages": chat}])
+    chat = [ASK, say("asistant", "High."), AGAIN, YES | {"weight": 0.5}]
+    said = tokenize([{"messages": chat}], status=1)
     assert "1 message(s) have the unusual role 'asistant'" in said
-    assert "1 answer(s) are empty" in said
     assert "1 message(s) have a weight other than 0 or 1" in said
+
+
+def test_empty_answers_and_roles_that_the_template_names_are_learnt():
+    save_tokenizer(chat_template=template().replace("'tool'", "'environment'"))
+    chat = ASK, HIGH, say("environment", "Rain."), say("assistant", "")
+    assert counted(*chat) == ["High.</s>", "</s>"]
+
+
+def test_a_completion_needs_an_end_token():
+    save_tokenizer(eos_token=None)
+    harness.edit_json("hub/config.json", eos_token_id=None)
+    said = tokenize([{"prompt": "a ", "completion": "b"}], status=1)
+    assert "no eos token to end 1 answer(s)" in said
+    tokenize([{"text": "a b"}])
+
+
+def test_a_template_file_is_decoded_as_the_samples_are():
+    rows, own = [{"messages": [ASK, HIGH]}], "\n{# é #}" + template()
+    Path("own.jinja").write_text(own, "utf-16")
+    tokenize(rows, "--chat-template", "own.jinja")
+    assert (
+        json.loads(Path("data/chat.json").read_text())["chat_template"] == own
+    )
+    Path("own.jinja").write_text(own, "cp1252")
+    said = tokenize(rows, "--chat-template", "own.jinja", status=1)
+    assert "own.jinja:2: not utf-8 text" in said
 
 
 def test_unused_columns_are_named_with_their_first_row():
@@ -540,17 +585,17 @@ def test_unused_columns_are_named_with_their_first_row():
     assert "the columns ['pair.fr'] are not" in tokenize([row], *flags)
 
 
-def test_other_splits_are_named():
+def test_the_training_split_is_read():
     split = datasets.Dataset.from_list([{"text": "a"}])
     datasets.DatasetDict(train=split, test=split).save_to_disk("saved")
-    assert "only this split is read, and not ['test']" in tokenize("saved")
+    assert "read      1 texts" in tokenize("saved")
 
 
 def test_tokens_beyond_the_embedding_table_are_found():
     save_tokenizer(special_tokens=["<new>", "<newer>"])
     said = tokenize([{"text": "a"}, {"text": "a<new>"}, {"text": "<newer>"}])
-    assert "rows.jsonl:2: 2 sample(s) have tokens beyond" in said
-    assert "'<new>' (264); pass --vocab-size 266" in said
+    assert "export    with --vocab-size 266" in said
+    assert "--vocab-size" not in tokenize([{"text": "a"}])
 
 
 # ---- --show -----------------------------------------------------------------

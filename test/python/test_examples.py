@@ -83,6 +83,9 @@ def save_tiny_model():
     """A folder of the model's name goes before the Hub."""
     save_tokenizer(MODEL)
     save_model(folder=MODEL)
+    # With a token for each byte, some chats exceed the rows.
+    with open("chats.yaml", "a") as config:
+        config.write("truncate: right\n")
 
 
 def test_copying_keeps_what_the_user_has_edited():

@@ -2,6 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Checkpoints are read as the Hub has them, or refused."""
 
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -206,6 +207,31 @@ def test_lora_on_a_merged_adapter_gives_a_whole_model():
     expect_first_loss(model)
     assert "would not fit the base model" in said
     expect_logits(load_model("model.run/model"), 3e-2)
+
+
+def test_an_adapter_on_the_hub_is_applied_once(monkeypatch):
+    """The repository has merged weights too, which from_pretrained ignores."""
+    save_model()
+    cache = Path("cache").resolve()
+    repository = cache / "models--some--tuned"
+    snapshot = repository / "snapshots" / ("0" * 40)
+    model = save_adapter(snapshot, target_modules=["q_proj", "v_proj"])
+    model.merge_and_unload().save_pretrained(snapshot)
+    (repository / "refs").mkdir()
+    (repository / "refs/main").write_text(snapshot.name)
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", str(cache))
+    monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
+    ids = write_tokens()
+    torch.testing.assert_close(
+        partita_torch.load_pretrained("some/tuned")(ids).logits,
+        load_model("some/tuned")(ids).logits,
+        atol=1e-4,
+        rtol=1e-4,
+    )
+    shutil.rmtree("hub")
+    assert "base model 'hub' is not found" in export(
+        model="some/tuned", status=1
+    )
 
 
 def test_adapter_alone_names_its_base():

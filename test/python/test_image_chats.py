@@ -281,7 +281,7 @@ def test_a_bad_image_is_named(png):
         ),
         (
             dict(messages=[say("user", "x" * 50, {}), answer]),
-            "would cut an image",
+            "1 of 2 samples are too long",
         ),
         (
             dict(messages=[say("user", "Draw"), say("assistant", {}, "Done")]),
@@ -291,6 +291,8 @@ def test_a_bad_image_is_named(png):
         said = tokenize([good, good | change], status=1)
         assert "rows.jsonl:2" in said and message in said
         assert not Path("data").exists()
+    late = good | dict(messages=[say("user", "x" * 50, {}), answer])
+    assert "cut an image" in tokenize([late], "--truncate right", status=1)
     assert "--pack-samples" in tokenize([good], "--pack-samples", status=1)
     assert "fixes the size" in tokenize([good], "--image-size 32", status=1)
     save_model()

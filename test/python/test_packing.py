@@ -126,8 +126,8 @@ def test_rows(capsys):
     save_config("LlamaForCausalLM")
     pairs = [("a ", "b a"), ("a b ", "b a b a b"), ("b ", "b"), ("b ", "a")]
     rows = [{"prompt": a, "completion": b} for a, b in pairs]
-    assert tokenize(rows, length=6) == 0
-    assert tokenize(rows, PACK, length=6) == 0
+    assert tokenize(rows, "--truncate=right", length=6) == 0
+    assert tokenize(rows, PACK, "--truncate=right", length=6) == 0
     assert written("input_ids") == [
         [1, 2, 1, END, END, END],
         [1, 2, 2, 1, 2, 1],
@@ -138,7 +138,7 @@ def test_rows(capsys):
     assert written("sample_lengths") == [[4, 4, 4, 4, 1, 1], [6] * 6, [3] * 6]
     assert not Path("data/attention_mask.npy").exists()
     assert "3 packed rows of 6 tokens, 1 truncated" in capsys.readouterr().out
-    assert tokenize(rows, length=6) == 0
+    assert tokenize(rows, "--truncate=right", length=6) == 0
     assert not Path("data/sample_lengths.npy").exists()
 
 

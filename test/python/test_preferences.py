@@ -263,9 +263,13 @@ def test_what_does_not_fit_is_refused():
     assert "use --loss dpo" in train(status=1)
     assert "belongs to --loss dpo" in train("--dpo-beta", 1, status=2)
     assert "need --pack-samples" in tokenize(list(pairs("texts")), status=1)
-    assert "no pair fits" in tokenize(
-        list(pairs("chats")), "--pack-samples", length=6, status=1
-    )
+    for flags, message in [
+        ((), "9 of 9 samples are too long, with the prompt twice"),
+        (("--truncate", "right"), "no pair fits"),
+    ]:
+        assert message in tokenize(
+            list(pairs("chats")), "--pack-samples", *flags, length=6, status=1
+        )
     shutil.rmtree("data")
     tokenize([{"text": "rye"}], "--pack-samples", length=LENGTH)
     assert "tokenize --preferences" in dpo(status=1)

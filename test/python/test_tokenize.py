@@ -16,6 +16,7 @@ import transformers as hf
 from partita_torch.cli import main
 
 LABELS = ["--label-column", "label"]
+CUT = ["--truncate", "right"]
 WORDS = "<end> a b é , NA 007 <s> <mask> <turn> user assistant c ##c".split()
 END, START, MASK, TURN = 0, 7, 8, 9
 NO = -100
@@ -89,7 +90,7 @@ def expect_rows(capsys):
     assert "50.0% of the samples, 20.0% of the tokens" in said
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
 @pytest.mark.parametrize(
     "name, text",
     [
@@ -104,7 +105,7 @@ def expect_rows(capsys):
     ],
 )
 def test_formats(name, text, encoding, capsys):
-    assert tokenize(name, text, *LABELS, encoding=encoding) == 0
+    assert tokenize(name, text, *LABELS, *CUT, encoding=encoding) == 0
     expect_rows(capsys)
 
 
@@ -134,11 +135,11 @@ def test_binary_formats_and_several_files(capsys):
         *"f.parquet f.arrow splits splits/train f.json.gz".split(),
         "0.jsonl 1.parquet",
     ):
-        assert tokenize(name, None, *LABELS) == 0
+        assert tokenize(name, None, *LABELS, *CUT) == 0
         expect_rows(capsys)
     for name in ("f.parquet", "f.arrow", "f.json.gz"):
         Path(name).write_bytes(Path(name).read_bytes()[:-12])
-        assert tokenize(name, None, *LABELS) == 1
+        assert tokenize(name, None, *LABELS, *CUT) == 1
         assert "cannot read" in capsys.readouterr().err
     assert written("labels") == [1, 0]
 
@@ -227,7 +228,6 @@ def test_the_head_numbers_the_classes(capsys):
     assert labelled(["yes", "on"]) == 1
     assert "'on' is none of the model's classes" in capsys.readouterr().err
     assert labelled(["y", "x"]) == 0 and written("labels") == [1, 0]
-    assert "the model's head has other classes" in capsys.readouterr().out
     config = json.loads(Path("words/config.json").read_text())
     config |= {"id2label": None, "label2id": {"2": 1, "1": 0}}
     Path("words/config.json").write_text(json.dumps(config))
@@ -240,10 +240,10 @@ def test_class_names_of_a_data_set():
     info = json.dumps({"info": {"features": {"label": label}}})
     table = pa.Table.from_pylist(ROWS, metadata={"huggingface": info})
     pq.write_table(table, "f.parquet")
-    assert tokenize("f.parquet", None, *LABELS) == 0
+    assert tokenize("f.parquet", None, *LABELS, *CUT) == 0
     assert written("labels") == [1, 0] and classes() == ["yes", "no"]
     save_config("LlamaForSequenceClassification", id2label={0: "no", 1: "yes"})
-    assert tokenize("f.parquet", None, *LABELS) == 0
+    assert tokenize("f.parquet", None, *LABELS, *CUT) == 0
     assert written("labels") == [0, 1]
 
 
@@ -257,11 +257,15 @@ def test_start_and_end_of_text(capsys):
     save_tokenizer("<s> $A", truncation_side="left")
     save_config("LlamaForCausalLM")
     text = "a\n<s> a <end>\na b é ,"
-    assert tokenize("f.txt", text, length=4) == 0
+    assert tokenize("f.txt", text, length=4) == 1
+    said = capsys.readouterr().err
+    assert "f.txt:3: 1 of 3 samples are too long" in said
+    assert "pass --sequence-length 6, or cut them with --truncate" in said
+    assert not Path("data").exists()
+    assert tokenize("f.txt", text, *CUT, length=4) == 0
     short = [START, 1, END, END]
     assert written("input_ids") == [short, short, [START, 1, 2, 3]]
     assert written("attention_mask")[0] == [1, 1, 1, 0]
-    assert "--truncate left" in capsys.readouterr().out
     assert tokenize("f.txt", text, "--truncate", "left", length=4) == 0
     assert written("input_ids")[2] == [START, 3, 4, END]
     assert labelled([0]) == 0 and written("attention_mask") == [[1, 1, 0]]
@@ -275,20 +279,36 @@ def test_prompt_and_completion(capsys):
     assert tokenize("f.csv", text, length=5) == 0
     assert written("input_ids") == [[START, t, 2, END, END] for t in (1, 1, 2)]
     assert written("labels") == [[NO, NO, 2, END, NO]] * 3
-    assert "f.csv:4: nothing separates" in capsys.readouterr().out
     assert tokenize("f.csv", text, "--pack", length=5) == 0
     assert written("labels")[1] == [NO, 2, END, NO, NO]
-    assert tokenize("f.csv", text, length=2) == 1
-    assert "3 of 3 samples no token to train on" in capsys.readouterr().err
+    assert tokenize("f.csv", text, *CUT, length=2) == 1
+    assert "leaves 3 sample(s) no token to train on" in capsys.readouterr().err
 
 
-def test_text_that_the_vocabulary_lacks_is_counted(capsys):
-    save_tokenizer(unk_token="NA")
-    assert tokenize("f.txt", "a\nrye\nb oats") == 0
-    assert "f.txt:2: 2 sample(s) have text that" in capsys.readouterr().err
+@pytest.mark.parametrize(
+    "content, encoding",
+    [
+        ("a\n".encode() * 9000 + "é".encode("cp1252"), "utf-8"),
+        (
+            ("a\n" * 9000 + "\ud800b").encode("utf-16", "surrogatepass"),
+            "utf-16",
+        ),
+    ],
+    ids=["cp1252", "damaged"],
+)
+def test_other_bytes_are_named_with_their_line(content, encoding, capsys):
+    Path("f.txt").write_bytes(content)
+    assert tokenize("f.txt", None) == 1
+    said = capsys.readouterr().err
+    assert f"f.txt:9001: not {encoding} text" in said and "as UTF-8" in said
 
 
-def test_source_and_target():
+def test_an_encoding_may_be_named():
+    assert tokenize("f.txt", "é", "--encoding=cp1252", encoding="cp1252") == 0
+    assert written("input_ids") == [[3, END, END]]
+
+
+def test_source_and_target(capsys):
     save_tokenizer("$A <end>")
     save_config(
         "T5ForConditionalGeneration",
@@ -299,10 +319,10 @@ def test_source_and_target():
     pairs = [{"en": "a b a b", "de": "é"}, {"en": "b <end>", "de": "a b é"}]
     flags = "--source-column pair.en --target-column pair.de --target-length 3"
     rows = [{"pair": pair} for pair in pairs]
-    assert (
-        tokenize("f.jsonl", rows, *flags.split(), "--prefix", ",", length=4)
-        == 0
-    )
+    flags = *flags.split(), "--prefix", ","
+    assert tokenize("f.jsonl", rows, *flags, length=4) == 1
+    assert "--sequence-length 6 --target-length 4," in capsys.readouterr().err
+    assert tokenize("f.jsonl", rows, *flags, *CUT, length=4) == 0
     assert written("input_ids") == [[4, 1, 2, END], [4, 2, END, MASK]]
     assert written("labels") == [[3, END, NO], [1, 2, END]]
     assert written("decoder_input_ids") == [[START, 3, END], [START, 1, 2]]
@@ -311,7 +331,8 @@ def test_source_and_target():
 def test_word_labels():
     save_tokenizer("<s> $A <end>")
     row = {"tokens": ["acc", "b", "a"], "ner_tags": ["PER", "O", "LOC"]}
-    assert tokenize("f.jsonl", [row], length=6) == 0
+    assert tokenize("f.jsonl", [row], length=6) == 1
+    assert tokenize("f.jsonl", [row], *CUT, length=6) == 0
     assert written("input_ids") == [[START, 1, 13, 13, 2, END]]
     assert written("labels") == [[NO, 2, NO, NO, 1, NO]]
     assert classes() == ["LOC", "O", "PER"]

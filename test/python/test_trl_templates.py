@@ -172,7 +172,11 @@ def test_tokens_are_those_of_transformers_and_masks_those_of_trl(name):
     )
     rows, twin = list(rows_for(tokenizer)), twin_of(tokenizer)
     assert len(rows) >= 4
-    said = harness.tokenize(rows, length=4096)
+    # No template loses anything of a plain chat, but GLM's gives it no end.
+    is_open = name.startswith("glm") and "_training" not in name
+    plain = harness.tokenize(rows[:1], length=4096, status=int(is_open))
+    assert "leaves out" not in plain
+    said = harness.tokenize(rows, "--no-strict", length=4096)
     arrays = map(array, ("input_ids", "labels", "attention_mask"))
     for row, ids, labels, used in zip(rows, *arrays, strict=True):
         tokens = ids[used > 0].tolist()

@@ -261,7 +261,7 @@ def python_entries():
     harness.save_tokenizer()
     harness.save_model()
     harness.write_json_lines("rows.jsonl", [{"text": "rye and oats"}] * 16)
-    tuning = "rows.jsonl --sequence-length 12 --batch 2 --steps 12"
+    tuning = "rows.jsonl --sequence-length 13 --batch 2 --steps 12"
     cuda = "--target cuda --ranks 2 --search off --overlap-steps off"
     with playing(BROKEN="nvls", CRASH="a graph"):
         forget()

@@ -18,6 +18,7 @@ from .commands.flags import (
 )
 from .commands.train_request import SUMMARY
 from .errors import InputError, RehearsalError, summary
+from .text.findings import DataFaults
 
 
 def _add_export_flags(parser: argparse.ArgumentParser) -> None:
@@ -50,6 +51,12 @@ def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
     )
     add("-o", "--output", type=Path, required=True, help="the data folder")
     add_data_flags(parser)
+    add(
+        "--no-strict",
+        action="store_true",
+        help="accept samples that would not be learnt as they are given, such "
+        "as chats of which the template leaves out a part",
+    )
     parser.set_defaults(run=preparation.tokenize)
 
 
@@ -104,7 +111,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     except ModuleNotFoundError as error:
         message = f"{error}; install Partita with the extra 'hub'"
-    except RehearsalError as error:
+    except (DataFaults, RehearsalError) as error:
         message = str(error)
     except (InputError, OSError, UnicodeError, MemoryError) as error:
         message = summary(error)

@@ -16,6 +16,7 @@ import numpy as np
 from .. import copies, driver
 from ..errors import InputError, NotPackable
 from ..models import pretrained
+from ..status import read_record
 from ..targets import FORESEEN, attention_options, find_gpus, gpu_options
 from ..text.data_folder import list_images
 from . import own_data, preparation, train_request
@@ -23,10 +24,13 @@ from .project import Project, is_prepared
 from .train_help import RATES
 from .train_request import TrainRequest
 
+# Rows have these lengths, unless a sample is longer.
 _PACKED_LENGTH, _PADDED_LENGTH = 1024, 128
 # A chat gets so many tokens beside those of its images.
 _BESIDE_IMAGES = 256
 _BATCH = 8
+# These options of `partita train` need all samples in one shape, or in order.
+_FOR_ONE_SHAPE = ("drop_last", "entry", "eval_entry", "no_shuffle", "predict")
 
 
 def run(argv: Sequence[str]) -> NoReturn:
@@ -74,10 +78,26 @@ def _train(request: TrainRequest) -> NoReturn:
     name = re.sub(r"[^\w.-]", "_", Path(os.path.abspath(own.model)).name)
     directory = Path(given.get("run_dir", f"{name}.run"))
     defaults = _complete(request, has_data)
-    project = Project(own, directory / "inputs", name)
+    checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
+    indices = sorted(checkpoints.glob("step-*/index.json"))
+    resumed = indices[-1] if indices and not given.get("restart") else None
+    usual_length = defaults.get("sequence_length")
+    project = Project(
+        own,
+        directory / "inputs",
+        name,
+        resumes=bool(resumed),
+        # Arrays that are prepared already have their length.
+        chooses_length=bool(usual_length) and not is_prepared(own.eval_data or []),
+        takes_two_shapes=not _has_replicas(given)
+        and not any(map(given.get, _FOR_ONE_SHAPE)),
+    )
+    before = dict(vars(own))
 
     def prepare() -> tuple[list[str], dict[str, Any]]:
-        at_sites = [] if has_data else own_data.words_for(own, directory)
+        at_sites = (
+            [] if has_data else own_data.words_for(own, directory, bool(resumed))
+        )
         words, facts = project.prepare(has_data)
         return [*words, *at_sites], facts
 
@@ -89,19 +109,29 @@ def _train(request: TrainRequest) -> NoReturn:
         print(f"note: the samples are not packed, because {error}")
         own.pack_samples = defaults["pack_samples"] = False
         words, facts = prepare()
-    chosen = usual | _training_defaults(given, facts) | devices
+    for key in "sequence_length", "target_length", "vocab_size":
+        if vars(own)[key] != before[key]:
+            defaults[key] = vars(own)[key]
+    batch = _BATCH
+    if usual_length and own.pack_samples:
+        # Longer rows hold more samples, and an epoch must not lose its steps.
+        doublings = (own.sequence_length // usual_length).bit_length() - 1
+        batch = max(1, _BATCH >> doublings)
+    chosen = usual | _training_defaults(given, facts, batch, resumed) | devices
     chosen |= attention_options({**chosen, **given})
     if own.no_dropout and project.has_preferences:
         defaults["no_dropout"] = True
     print("defaults ", _spell(defaults | chosen))
-    checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
     if not has_data and own.rehearse is not False:
         print(
             "note: nothing is rehearsed, because the samples are at the sites"
         )
         own.rehearse = False
-    if given.get("restart") or not any(checkpoints.glob("step-*/index.json")):
+    if not resumed:
         model, data = Path(words[0]), Path(words[1].removeprefix("--data="))
+        # Of two shapes, the long one is rehearsed.
+        if any(word.startswith("--entry=") for word in words):
+            data /= name
         _check_step(own, model, data, chosen | given)
     driver.become_training(
         [*words, f"--run-dir={directory}", *request.words],
@@ -113,10 +143,22 @@ def _train(request: TrainRequest) -> NoReturn:
 def _check_step(
     own: argparse.Namespace, model: Path, data: Path, options: Mapping[str, Any]
 ) -> None:
-    """Stops a new run whose graph is not the model's step."""
+    """Stops a new run whose graph or pixels are not those of the model."""
     import onnx
 
-    entries = onnx.load(model, load_external_data=False).metadata_props
+    exported = onnx.load(model, load_external_data=False)
+    entries = exported.metadata_props
+    if (
+        any(each.name == "pixel_values" for each in exported.graph.input)
+        and all(each.key != "partita.image_options" for each in entries)
+        and "normalize" not in options
+        and _has_raw_pixels(data)
+    ):
+        raise InputError(
+            f"'{own.model}' has no image processor that says how it takes "
+            "pixels; pass --normalize, such as imagenet, or 0/1 for pixels "
+            "from 0 to 1, or add its preprocessor_config.json"
+        )
     for entry in () if own.no_strict else entries:
         if entry.key == "partita.omissions":
             first = json.loads(entry.value)[0]
@@ -127,6 +169,13 @@ def _check_step(
         loss, batch = options.get("loss", ""), int(options["batch"])
         cache = options.get("cache_dir")
         print(rehearse_pretrained(own, model, data, loss, batch, cache))
+
+
+def _has_raw_pixels(folder: Path) -> bool:
+    """False if the user has prepared the pixels, as arrays of floats."""
+    arrays = (np.load(x, mmap_mode="r") for x in folder.rglob("*.npy"))
+    pixels = next((each for each in arrays if each.ndim >= 3), None)
+    return pixels is None or pixels.dtype == np.uint8
 
 
 def _complete(request: TrainRequest, has_data: bool) -> dict[str, Any]:
@@ -190,19 +239,35 @@ def _length_of_arrays(folder: Path) -> int:
     return int(shape[1]) if len(shape) == 2 else _PADDED_LENGTH
 
 
+def _has_replicas(given: Mapping[str, Any]) -> bool:
+    """True for gossip and DiLoCo, which have no gradient of the whole batch."""
+    methods = (x.rpartition("=")[2].lower() for x in given.get("sync", ()))
+    return any(each.startswith(("gossip", "diloco")) for each in methods)
+
+
+def _began_unclipped(index: Path) -> bool:
+    settings = read_record(index).get("identity", {}).get("settings", {})
+    return "--clip-norm" not in settings
+
+
 def _training_defaults(
-    given: Mapping[str, Any], facts: Mapping[str, Any]
+    given: Mapping[str, Any],
+    facts: Mapping[str, Any],
+    batch: int,
+    resumed: Path | None,
 ) -> dict[str, Any]:
+    """`resumed` is the index of the checkpoint that the run goes on from."""
     is_dpo = given.get("loss", facts["loss"].get("loss")) == "dpo"
     chosen = {
         "lr": RATES["dpo" if is_dpo else "sft"]["lora" in given],
         "clip_norm": 1,
-        "batch": min(_BATCH, facts.get("rows", _BATCH)),
+        "batch": min(batch, facts.get("rows", batch)),
     }
     if "loss" not in given:
         chosen |= facts["loss"]
-    if "sync" in given:
-        # Some methods have no global gradient to clip.
+    # Earlier releases did not clip under any --sync, and such a run goes on so.
+    is_unclipped = "sync" in given and resumed and _began_unclipped(resumed)
+    if _has_replicas(given) or is_unclipped:
         del chosen["clip_norm"]
     return {key: each for key, each in chosen.items() if key not in given}
 

@@ -133,8 +133,8 @@ def add_data_flags(parser: argparse._ActionsContainer) -> None:
     add(
         "--encoding",
         type=_encoding,
-        help="the text encoding (default: UTF-8, or UTF-16 if the file has its "
-        "byte order mark)",
+        help="the text encoding (default: UTF-8, or what the file's byte "
+        "order mark says)",
     )
     add(
         "--text-column",
@@ -194,7 +194,7 @@ def add_data_flags(parser: argparse._ActionsContainer) -> None:
     add(
         "--truncate",
         choices=["right", "left"],
-        help="the side on which long samples are truncated (default right)",
+        help="cut samples that are too long on this side (default: refuse them)",
     )
     add(
         "--pack",

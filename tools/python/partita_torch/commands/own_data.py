@@ -23,7 +23,7 @@ _MISSING = (
 )
 
 
-def words_for(own: argparse.Namespace, run: Path) -> list[str]:
+def words_for(own: argparse.Namespace, run: Path, resumes: bool) -> list[str]:
     """Returns the flags that have each host prepare its samples, and read them."""
     if own.label_column and not (own.classes or own.num_labels):
         raise InputError(
@@ -34,6 +34,7 @@ def words_for(own: argparse.Namespace, run: Path) -> list[str]:
     # The path is relative, because sites have other users and homes.
     folder = Path(run.resolve().name, "inputs")
     flags: dict[str, object] = dict(vars(own), passed=[], show=0, folder=folder)
+    flags["resumes"] = resumes
     for key in _FILES:
         flags[key] = [
             (str(x), os.path.relpath(x)) for x in vars(own)[key] or ()
@@ -63,7 +64,8 @@ def _prepare(own: argparse.Namespace) -> None:
         setattr(own, key, [*map(_find, getattr(own, key))])
     own.chat_template = own.chat_template and Path(own.chat_template)
     folder = Path(own.folder)
-    project = Project(own, folder, name="")
+    # A command without this key comes from the config file of a stored run.
+    project = Project(own, folder, "", resumes=vars(own).get("resumes", True))
     words, _ = project.prepare_data()
     if project.has_preferences and not own.preferences:
         raise InputError("the samples are preferences; give --loss dpo")

@@ -149,47 +149,52 @@ def export_model(flags: argparse.Namespace) -> str:
 
 def tokenize(flags: argparse.Namespace) -> data_folder.Summary:
     names = (field.name for field in dataclasses.fields(data_folder.Request))
-    request = data_folder.Request(**{n: getattr(flags, n) for n in names})
+    request = data_folder.Request(
+        **{name: getattr(flags, name) for name in names if name in flags}
+    )
     done = data_folder.write_data_folder(request)
     for where, text in done.shown:
         # The terminal's encoding may lack characters of the data.
         code = sys.stdout.encoding or "utf-8"
         shown = f"--- {where}\n{text}".encode(code, "backslashreplace")
         print(shown.decode(code))
-    tokens = done.arrays["input_ids"]
-    arrays = (*done.arrays.items(), *done.held_out.items())
-    inputs = [a for n, a in arrays if n.endswith("input_ids")]
+    inputs = [
+        array
+        for arrays in done.arrays.values()
+        for name, array in arrays.items()
+        if name.endswith("input_ids")
+    ]
+    lengths = sorted({x["input_ids"].length for x in done.arrays.values()})
+    truncated = done.lengths.too_long
     rows = "packed rows" if flags.pack_samples else "samples"
     positions = sum(array.rows * array.length for array in inputs)
     filled = done.tokens - done.dropped
     made = f"wrote     {flags.output}:" if flags.is_own_command else "rows     "
     print(
-        f"{made} {tokens.rows} {rows} of "
-        f"{tokens.length} tokens, {done.truncated} truncated"
+        f"{made} {done.rows()} {rows} of {' or '.join(map(str, lengths))} "
+        f"tokens, {truncated} truncated"
     )
-    if done.held_out:
+    if held_out := done.rows(held_out=True):
         advice = "; give the folder to --eval-data too" * flags.is_own_command
-        print(
-            f"held out  {done.held_out['input_ids'].rows} {rows} in val{advice}"
-        )
+        print(f"held out  {held_out} {rows} in val{advice}")
     print(f"read      {done.samples} {done.kind} ({', '.join(done.layout)})")
     print(f"padding   {1 - filled / positions:.1%} of the positions")
-    if done.truncated or flags.is_own_command:
+    if truncated or flags.is_own_command:
         print(
-            f"truncated {done.truncated / done.samples:.1%} of the samples, "
+            f"truncated {truncated / done.samples:.1%} of the samples, "
             f"{done.dropped / done.tokens:.1%} of the tokens; the longest has "
-            f"{done.longest}"
+            f"{max(done.lengths.longest)}"
         )
     if done.labelled:
         print(f"labels    on {done.labelled / filled:.1%} of the tokens")
     if done.class_count:
         print(f"classes   {done.class_count}", *map(ascii, done.classes[:20]))
+    if done.vocab_size and flags.is_own_command:
+        print(f"export    with --vocab-size {done.vocab_size}")
     if isinstance(done.layout, Preference) and flags.is_own_command:
         print("compile   with --loss dpo")
     elif done.task and flags.is_own_command:
         print(f"compile   with {pretrained.LOSSES[done.task]}")
     for note in done.notes:
         print(f"note: {note}")
-    for warning in done.warnings.messages():
-        print(f"warning: {warning}", file=sys.stderr)
     return done

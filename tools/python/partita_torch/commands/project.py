@@ -4,6 +4,10 @@
 
 The run directory keeps each export and data folder under a digest of all that it
 was made from.
+
+Without --sequence-length, the samples are first tokenised for rows of the usual
+length. If some are too long, that attempt leaves only their lengths in its
+folder, and the next one has longer rows.
 """
 
 import argparse
@@ -19,8 +23,10 @@ from typing import Any
 
 from ..errors import InputError
 from ..models import hub, pretrained
+from ..models.stored_adapter import has_adapter_on_hub
 from ..staging import SCRATCH, scratch_in
 from ..text.data_folder import Request, list_images
+from ..text.lengths import Shape, TooLong, TwoShapes, choose_short_shape
 from ..text.records import Preference
 from . import preparation
 
@@ -38,6 +44,8 @@ _MODEL_FLAGS = (
     "copy_weights",
     "seed",
 )
+# A data folder's digest has these fields of a Request by other means.
+_APART = ("model", "files", "output", "chat_template", "no_strict", "shapes")
 
 
 def is_prepared(files: Sequence[Path]) -> bool:
@@ -52,9 +60,24 @@ class Project:
     """Makes the inputs of `partita train`, or finds them made."""
 
     def __init__(
-        self, own: argparse.Namespace, folder: Path, name: str
+        self,
+        own: argparse.Namespace,
+        folder: Path,
+        name: str,
+        *,
+        resumes: bool = False,
+        chooses_length: bool = False,
+        takes_two_shapes: bool = False,
     ) -> None:
+        """With `chooses_length`, the lengths in `own` grow as samples need."""
         self._own, self._folder, self._name = own, folder, name
+        self._resumes, self._takes_two_shapes = resumes, takes_two_shapes
+        self._usual = (
+            (own.sequence_length, own.target_length) if chooses_length else None
+        )
+        self._shapes: TwoShapes | None = None
+        # These are the lengths of the training samples, as TooLong has them.
+        self._counts: list[list[int]] = []
         self.has_preferences = bool(self._own.preferences)
         source = hub.find_file(self._own.model, "config.json")
         if not source:
@@ -80,12 +103,56 @@ class Project:
         # With dropout, the policy would differ from the reference from the start.
         own.no_dropout |= self.has_preferences
         own.num_labels = own.num_labels or self._count_classes(facts)
-        model, loss = self._export()
+        own.vocab_size = own.vocab_size or facts.get("vocab_size")
+        model, loss = self._export(self._name)
         facts["loss"] = loss | ({"loss": "dpo"} if self.has_preferences else {})
+        if self._shapes:
+            _, name, short = self._shapes
+            other, _ = self._export(
+                name,
+                sequence_length=short.sequence,
+                target_length=short.target or None,
+            )
+            words.append(f"--entry=file={os.path.relpath(other, model.parent)}")
         return [os.path.join(".", model), *words], facts
 
     def prepare_data(self) -> tuple[list[str], dict[str, Any]]:
         """Does the same without the model."""
+        own, self._shapes = self._own, None
+        if self._usual:
+            own.sequence_length, own.target_length = self._usual
+        may_grow = bool(self._usual)
+        while True:
+            try:
+                return self._prepare_files(may_grow)
+            except TooLong as error:
+                may_grow = may_grow and self._lengthen(error.needed)
+                if not may_grow and not own.truncate:
+                    raise
+
+    def _lengthen(self, needed: Shape) -> bool:
+        """Returns False if the rows are as long as they may be."""
+        own = self._own
+        target = own.target_length or own.sequence_length
+        before = Shape(own.sequence_length, target if needed.target else 0)
+        after = Shape(*map(max, before, needed))
+        # A target length that the user has given stays.
+        if self._usual and self._usual[1]:
+            after = after._replace(target=before.target)
+        if after == before:
+            return False
+        own.sequence_length = after.sequence
+        own.target_length = after.target or own.target_length
+        # Packed rows have no padding to save, and images fix much of a row.
+        if self._takes_two_shapes and not (own.pack_samples or own.max_images):
+            short = choose_short_shape(self._counts, after)
+            name = self._name
+            self._shapes = short and TwoShapes(name, f"{name}-short", short)
+        return True
+
+    def _prepare_files(
+        self, may_grow: bool
+    ) -> tuple[list[str], dict[str, Any]]:
         own = self._own
         facts: dict[str, Any] = {}
         if is_prepared(own.data):
@@ -94,17 +161,29 @@ class Project:
             if own.validation_split:
                 words.append(f"--validation-split={own.validation_split}")
         else:
-            data, facts = self._tokenize(own.data)
+            try:
+                data, facts = self._tokenize(own.data, may_grow)
+            except TooLong as error:
+                self._counts = error.counts
+                raise
+            self._counts = facts.get("counts", [])
             self.has_preferences = facts["preferences"]
             words = [f"--data={data}"]
-            if own.validation_split:
+            # A program looks for shapes first, and for subsets inside of these.
+            if own.validation_split and self._shapes:
+                words = [f"--data={data}/train", f"--eval-data={data}/val"]
+            elif own.validation_split:
                 words.append(f"--eval-data={data}")
         if own.eval_data and is_prepared(own.eval_data):
             words.append(f"--eval-data={own.eval_data[0]}")
         elif own.eval_data:
             classes = facts.get("classes") or own.classes
-            data, _ = self._tokenize(own.eval_data, classes=classes, show=0)
+            data, held_out = self._tokenize(
+                own.eval_data, may_grow, classes=classes, show=0
+            )
             words.append(f"--eval-data={data}")
+            if size := held_out.get("vocab_size"):
+                facts["vocab_size"] = size
         return words, facts
 
     def _count_classes(self, facts: Mapping[str, Any]) -> int | None:
@@ -119,16 +198,16 @@ class Project:
         )
 
     def _tokenize(
-        self, files: list[Path], **others: Any
+        self, files: list[Path], may_grow: bool, **others: Any
     ) -> tuple[Path, dict[str, Any]]:
+        """With `may_grow`, raises TooLong even under --truncate."""
         flags = argparse.Namespace(
             **vars(self._own) | others, files=files, is_own_command=False
         )
         names = [
             each.name
             for each in dataclasses.fields(Request)
-            if each.name
-            not in ("model", "files", "output", "chat_template", *_IMAGE_FLAGS)
+            if each.name not in (*_APART, *_IMAGE_FLAGS)
         ]
         read = [*files, *filter(None, [flags.chat_template])]
         below = (
@@ -149,49 +228,78 @@ class Project:
             )
             contents.append(_digest_of_files(images))
 
+        inputs = [contents, [getattr(flags, x) for x in names]]
+        flags.shapes = self._shapes
+        flags.truncate = None if may_grow else flags.truncate
+
         def make(folder: Path) -> dict[str, Any]:
             flags.output = folder
-            done = preparation.tokenize(flags)
+            try:
+                done = preparation.tokenize(flags)
+            except TooLong as error:
+                if not may_grow:
+                    raise
+                return {"too_long": [str(error), error.needed, error.counts]}
             return {
-                "rows": done.arrays["input_ids"].rows,
+                "rows": done.rows(),
                 "preferences": isinstance(done.layout, Preference),
                 "classes": done.classes,
                 "class_count": done.class_count,
+                "counts": done.lengths.counts(),
+                "vocab_size": done.vocab_size,
             }
 
-        return self._provide(
-            "data", [contents, [getattr(flags, x) for x in names]], make
+        rules = [flags.no_strict, flags.truncate, flags.shapes]
+        folder, facts = self._provide("data", inputs, make, rules)
+        if "too_long" in facts:
+            raise TooLong(*facts["too_long"])
+        return folder, facts
+
+    def _export(self, name: str, **others: Any) -> tuple[Path, dict[str, Any]]:
+        flags = argparse.Namespace(
+            **vars(self._own) | others, batch=None, is_own_command=False
         )
 
-    def _export(self) -> tuple[Path, dict[str, Any]]:
-        flags = argparse.Namespace(**vars(self._own), batch=None, is_own_command=False)
-
         def make(folder: Path) -> dict[str, Any]:
-            flags.output = folder / f"{self._name}.onnx"
+            flags.output = folder / f"{name}.onnx"
             words = preparation.export_model(flags).split()
             keys = (each.lstrip("-").replace("-", "_") for each in words[::2])
             return dict(zip(keys, words[1::2], strict=True))
 
         inputs = [
-            self._name,
+            name,
             *(getattr(flags, x) for x in (*_SHAPE_FLAGS, *_MODEL_FLAGS)),
             *filter(None, [flags.max_images, flags.train_vision]),
         ]
-        folder, loss = self._provide("model", inputs, make)
-        return folder / f"{self._name}.onnx", loss
+        rules = ["merged"] if has_adapter_on_hub(flags.model) else []
+        folder, loss = self._provide("model", inputs, make, rules)
+        return folder / f"{name}.onnx", loss
+
+    def _folder_for(self, kind: str, inputs: object) -> Path:
+        text = json.dumps([self._model_digest, inputs], sort_keys=True)
+        digest = hashlib.sha256(text.encode()).hexdigest()
+        return self._folder / f"{kind}-{digest[:12]}"
 
     def _provide(
-        self, kind: str, inputs: object, make: Callable[[Path], dict[str, Any]]
+        self,
+        kind: str,
+        inputs: object,
+        make: Callable[[Path], dict[str, Any]],
+        rules: Sequence[object] = (),
     ) -> tuple[Path, dict[str, Any]]:
-        """Returns the folder that `make` fills for `inputs`, and what it returned."""
-        text = json.dumps([self._model_digest, inputs], sort_keys=True)
-        folder = (
-            self._folder
-            / f"{kind}-{hashlib.sha256(text.encode()).hexdigest()[:12]}"
-        )
+        """Returns the folder that `make` fills for `inputs`, and what it returned.
+
+        Earlier releases had no `rules`, and cut long samples, for example. Such
+        a folder serves the run that has begun with it, and no new one.
+        """
+        released = self._folder_for(kind, inputs)
+        folder = self._folder_for(kind, [inputs, rules]) if rules else released
+        if self._resumes and released.exists() and not folder.exists():
+            folder = released
         with contextlib.suppress(OSError, ValueError):
             facts = json.loads((folder / _MADE).read_bytes())
-            print(f"cached    {folder}")
+            if "too_long" not in facts:
+                print(f"cached    {folder}")
             return folder, facts
         _remove_unfinished(folder)
         # A failure removes the directories that this has made.

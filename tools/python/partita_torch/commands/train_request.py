@@ -107,7 +107,10 @@ def _make_parser() -> tuple[
     )
     train_help.add_flags(common)
     shapes = parser.add_argument_group("shapes")
-    add_shape_flags(shapes, length="1024 if packed, else 128")
+    add_shape_flags(
+        shapes,
+        length="the longest sample's, and at least 1024 if packed, else 128",
+    )
     add = shapes.add_argument
     add(
         "--pack-samples",
@@ -125,8 +128,8 @@ def _make_parser() -> tuple[
     add(
         "--no-strict",
         action="store_true",
-        help="warn instead of failing if the model does something that the "
-        "exported graph omits",
+        help="train even if the model does something that the exported graph "
+        "omits, or samples would not be learnt as they are given",
     )
     add_model_flags(parser.add_argument_group("export"))
     add_data_flags(parser.add_argument_group("tokenize"))

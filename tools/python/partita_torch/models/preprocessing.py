@@ -3,11 +3,8 @@
 """States an image model's own preprocessing as the options of a program."""
 
 import math
-import warnings
 from collections.abc import Sequence
 from typing import Any, NamedTuple
-
-from ..errors import summary
 
 # Pillow's numbers of its filters.
 _FILTERS = ("nearest", "lanczos", "bilinear", "bicubic", "box", "hamming")
@@ -35,11 +32,6 @@ def image_options(name: str, module: Any, size: Sequence[int]) -> str:
         return ""
     interpolation = steps.interpolation
     if interpolation not in ("bilinear", "bicubic"):
-        warnings.warn(
-            f"'{name}' was trained with {interpolation} resizing; programs use "
-            "bicubic instead",
-            stacklevel=2,
-        )
         interpolation = "bicubic"
     words = ["--interpolation", interpolation]
     if steps.resize:
@@ -91,12 +83,6 @@ def _timm_steps(module: Any, size: Sequence[int]) -> _Steps:
 
     config = timm.data.resolve_model_data_config(module)
     sides = [math.floor(side / config["crop_pct"]) for side in size]
-    if config["crop_mode"] == "border":
-        warnings.warn(
-            "the model was trained on images with borders; programs crop them "
-            "instead",
-            stacklevel=3,
-        )
     resize = sides if config["crop_mode"] == "squash" else [max(sides)]
     return _Steps(
         resize, config["interpolation"], config["mean"], config["std"]
@@ -106,12 +92,7 @@ def _timm_steps(module: Any, size: Sequence[int]) -> _Steps:
 def _transformers_steps(name: str, size: Sequence[int]) -> _Steps | None:
     try:
         settings = _processor_settings(name)
-    except (OSError, ValueError) as error:
-        warnings.warn(
-            f"'{name}' has no image processor ({summary(error):.80}); give the "
-            "program --resize and --normalize",
-            stacklevel=3,
-        )
+    except (OSError, ValueError):
         return None
     mean, deviation = [0.0], [1.0]
     if settings.get("do_normalize"):

@@ -17,7 +17,12 @@ from ..exporting.versions import checking_versions
 from . import block_scaled
 from .heads import require_backbone
 from .hub import Pretrained, StoredTensor, fresh_names, stored_tensors
-from .stored_adapter import apply_adapter, has_adapter, refuse_bare_adapter
+from .stored_adapter import (
+    apply_adapter,
+    base_of,
+    has_adapter,
+    refuse_bare_adapter,
+)
 from .tokenizer import is_model_token, load_tokenizer, pad_id
 from .vocabulary import grow_vocabulary
 
@@ -183,6 +188,32 @@ def without_weights(kind: Any, config: Any) -> Any:
         return kind(config)
 
 
+def position_limit(config: Any) -> int | None:
+    """The most tokens that the model takes in a sample, if it has a limit."""
+    if config is None:
+        return None
+    import transformers
+
+    from ..exporting.libraries.rope_scaling import has_dynamic_rope
+
+    text = config.get_text_config()
+    keys = "max_position_embeddings", "max_seq_len"
+    limit: int = next(filter(None, (getattr(text, x, 0) for x in keys)), 0)
+    if limit <= 0:
+        return None
+    # Some configurations have no model class without a head.
+    with contextlib.suppress(ValueError):
+        module = without_weights(transformers.AutoModel, config)
+        if has_dynamic_rope(module):
+            return None
+        # RoBERTa and its like count positions from behind their pad token.
+        for layer in module.modules():
+            table = getattr(layer, "position_embeddings", None)
+            if (pad := getattr(table, "padding_idx", None)) is not None:
+                return limit - int(pad) - 1
+    return limit
+
+
 def find_config(name: str) -> Any:
     """The configuration of a transformers model, or None if it has none."""
     import transformers
@@ -344,7 +375,14 @@ def _load_transformers(
     if task == "text-classification" and not is_padded:
         text.pad_token_id = pad_id(config, load_tokenizer(name))
         config.pad_token_id = text.pad_token_id
-    loaded = _load_weights(name, auto, config, stored, num_labels is not None)
+    base = base_of(name)
+    if base != name:
+        # The adapter is merged in memory, and the base may be stored otherwise.
+        stored = {}
+        vars(config).pop("quantization_config", None)
+        if settings := getattr(find_config(base), "quantization_config", None):
+            config.quantization_config = settings
+    loaded = _load_weights(base, auto, config, stored, num_labels is not None)
     if _is_multimodal(config, type(loaded.module).__name__):
         loaded.notes.append(TEXT_ALONE)
     loaded.module.config.name_or_path = name

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from ..errors import InputError
-from .hub import Pretrained, find_file
+from .hub import Pretrained, find_file, stored_tensors
 
 _CONFIG = "adapter_config.json"
 
@@ -15,10 +15,38 @@ def has_adapter(name: str) -> bool:
     return find_file(name, _CONFIG) is not None
 
 
+def has_adapter_on_hub(name: str) -> bool:
+    return not Path(name).is_dir() and has_adapter(name)
+
+
+def base_of(name: str) -> str:
+    """Names the weights that `from_pretrained` loads for `name`.
+
+    In a folder these are the ones beside an adapter. On the Hub they are those
+    of the adapter's base, since the repository's own may have it merged already.
+    """
+    if not has_adapter_on_hub(name) or not stored_tensors(name):
+        return name
+    base = _recorded_base(name)
+    if not base or not find_file(base, "config.json"):
+        raise InputError(
+            f"'{name}' has a PEFT adapter, whose base model '{base}' is not "
+            "found; download the repository and give its folder, without "
+            f"{_CONFIG} if its weights have the adapter already"
+        )
+    return base
+
+
+def _recorded_base(name: str) -> str | None:
+    file = find_file(name, _CONFIG)
+    settings = json.loads(file.read_bytes()) if file else {}
+    return settings.get("base_model_name_or_path")
+
+
 def refuse_bare_adapter(name: str) -> None:
     """Raises InputError if `name` is an adapter, for want of a whole model."""
     if file := find_file(name, _CONFIG):
-        base = json.loads(file.read_bytes()).get("base_model_name_or_path")
+        base = _recorded_base(name)
         raise InputError(
             f"'{name}' is a PEFT adapter without a whole model in safetensors; "
             f"export its base model '{base}', and continue the adapter with "
@@ -28,14 +56,6 @@ def refuse_bare_adapter(name: str) -> None:
 
 def apply_adapter(name: str, loaded: Pretrained) -> None:
     """Gives the module, whose weights are in memory, the adapter's update."""
-    # For a name on the Hub, transformers reads only the adapter and its base.
-    # The repository's own weights are then usually the merged ones.
-    if not Path(name).is_dir():
-        loaded.notes.append(
-            f"the adapter of '{name}' is not applied to the weights beside it; "
-            "if they lack it, download the folder and export that"
-        )
-        return
     import peft
 
     module = loaded.module

@@ -71,14 +71,6 @@ class Vision:
         self._range = white["pixel_values"].squeeze().numpy() - self._black
         self.shape = count, *self._black.shape
 
-    def describe(self) -> str:
-        sizing = (
-            f"stretched to {self.side} x {self.side}"
-            if self.side
-            else "sized by the processor, without tiles"
-        )
-        return f"up to {self.count} in a sample, {sizing}; each takes {len(self.tokens)} tokens"
-
     def process(self, text: str, images: Sequence[Image.Image]) -> Any:
         if self.side:
             images = [

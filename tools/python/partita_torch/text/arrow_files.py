@@ -26,18 +26,8 @@ from .records import (
 )
 
 _BATCH_ROWS = 256
-_NULL_ARGUMENTS = (
-    "null arguments of tool calls are left out in {count} row(s), since Arrow "
-    "gives each call the arguments of all others; to keep them, store "
-    "arguments as JSON text"
-)
-_TIMES = (
-    "dates and times inside a column are written in ISO 8601 in {count} "
-    "row(s), since Arrow has not kept their spelling"
-)
-# A decoder turns a value from Arrow into what JSON would hold. It adds what it
-# must guess to the set of warnings.
-_Decoder = Callable[[Any, set[str]], Any]
+# A decoder turns a value from Arrow into what JSON would hold.
+_Decoder = Callable[[Any], Any]
 
 
 def read_parquet(path: Path, layouts: Sequence[Layout]) -> Iterator[Record]:
@@ -75,7 +65,6 @@ def read_saved_dataset(
     folder: Path, layouts: Sequence[Layout]
 ) -> Iterator[Record]:
     """Reads what `save_to_disk` wrote; of several splits, the training one."""
-    warnings = []
     if (folder / "dataset_dict.json").exists():
         splits = sorted(p.parent for p in folder.glob("*/state.json"))
         if len(splits) != 1 and folder / "train" not in splits:
@@ -84,8 +73,6 @@ def read_saved_dataset(
                 f"{list(map(str, splits))}"
             )
         folder = splits[0] if len(splits) == 1 else folder / "train"
-        if others := [split.name for split in splits if split != folder]:
-            warnings.append(f"only this split is read, and not {others}")
     state = folder / "state.json"
     if not state.exists():
         raise InputError(
@@ -100,9 +87,7 @@ def read_saved_dataset(
             f"{state} does not list the data files; save the data set again"
         ) from None
     for file in files:
-        for record in read_arrow(file, layouts):
-            record.warnings, warnings = [*record.warnings, *warnings], []
-            yield record
+        yield from read_arrow(file, layouts)
 
 
 @contextlib.contextmanager
@@ -156,15 +141,13 @@ def _decoder(kind: Any, name: str) -> _Decoder | None:
         return _struct_decoder(kind, name)
     if pyarrow.types.is_map(kind):
         item = _decoder(kind.item_type, name) or _unchanged
-        return lambda pairs, warnings: {
-            key: None if value is None else item(value, warnings)
-            for key, value in pairs
+        return lambda pairs: {
+            key: None if value is None else item(value) for key, value in pairs
         }
     if pyarrow.types.is_nested(kind) and kind.num_fields == 1:
         if element := _decoder(kind.field(0).type, name):
-            return lambda values, warnings: [
-                None if value is None else element(value, warnings)
-                for value in values
+            return lambda values: [
+                None if value is None else element(value) for value in values
             ]
     if pyarrow.types.is_temporal(kind) or pyarrow.types.is_decimal(kind):
         return _from_scalar if "." in name else None
@@ -177,36 +160,27 @@ def _struct_decoder(kind: Any, name: str) -> _Decoder:
         field.name: _decoder(field.type, f"{name}.{field.name}") or _unchanged
         for field in kind
     }
-    is_arguments = "arguments" in name.split(".")
-
-    def decode(given: dict[str, Any], warnings: set[str]) -> Any:
-        kept = {
-            key: members[key](value, warnings)
-            for key, value in given.items()
-            if value is not None
-        }
-        if is_arguments and len(kept) < len(given):
-            warnings.add(_NULL_ARGUMENTS)
-        return kept
-
-    return decode
+    return lambda given: {
+        key: members[key](value)
+        for key, value in given.items()
+        if value is not None
+    }
 
 
-def _unchanged(value: Any, warnings: set[str]) -> Any:
+def _unchanged(value: Any) -> Any:
     return value
 
 
-def _from_json(text: str, warnings: set[str]) -> Any:
+def _from_json(text: str) -> Any:
     try:
         return json.loads(text)
     except (ValueError, RecursionError):
         return text
 
 
-def _from_scalar(value: Any, warnings: set[str]) -> Any:
+def _from_scalar(value: Any) -> Any:
     if isinstance(value, decimal.Decimal):
         return float(value)
-    warnings.add(_TIMES)
     # Arrow's reader of JSON takes a date for the midnight of that day.
     if isinstance(value, datetime.datetime):
         return value.isoformat().removesuffix("T00:00:00")
@@ -225,9 +199,8 @@ def _records(
         for start in range(0, len(batch), _BATCH_ROWS):
             for row in batch.slice(start, _BATCH_ROWS).to_pylist():
                 number += 1
-                warnings: set[str] = set()
                 for name, value in row.items():
                     if value is not None and (decode := decoders[name]):
-                        row[name] = decode(value, warnings)
+                        row[name] = decode(value)
                 where = f"{path}: row {number}"
-                yield Record(where, row | others, class_names, warnings)
+                yield Record(where, row | others, class_names)

@@ -55,7 +55,8 @@ class ChatTokenizer:
         tokenizer: Any,
         stop_ids: Collection[int],
         variables: Mapping[str, Any],
-        warnings: Findings,
+        faults: Findings,
+        remarks: Findings,
     ) -> None:
         """The model stops at `stop_ids`, and its template gets `variables`."""
         name = tokenizer.name_or_path
@@ -69,7 +70,8 @@ class ChatTokenizer:
                 f"chats need the offsets of tokens, which the tokenizer of "
                 f"'{name}' does not give; add a tokenizer.json"
             )
-        self._tokenizer, self._warnings = tokenizer, warnings
+        self._tokenizer = tokenizer
+        self._faults, self._remarks = faults, remarks
         self._stop_ids, self._variables = stop_ids, variables
         self._template_for = functools.cache(
             functools.partial(ChatTemplate, tokenizer, stop_ids)
@@ -108,7 +110,7 @@ class ChatTokenizer:
             layout,
             self._template_for,
             self._variables,
-            self._warnings,
+            self._faults,
             takes_images=self.takes_images,
         )
         try:
@@ -122,8 +124,9 @@ class ChatTokenizer:
         except InputError as error:
             raise InputError(f"{record.where}: {error}") from None
         record.check_unicode("content", rendering.text)
-        for message in omissions(rendering, answers):
-            self._warnings.add(record.where, message)
+        for message, is_fault in omissions(rendering, answers):
+            findings = self._faults if is_fault else self._remarks
+            findings.add(record.where, message)
         return _Rendered(record, rendering, answers)
 
     def _mask(
@@ -170,7 +173,7 @@ class ChatTokenizer:
             self._last_tokens[token] += 1
         # A template may join consecutive answers to one.
         elif turn + 1 not in chat.trained:
-            self._warnings.add(
+            self._faults.add(
                 record.where,
                 "the chat template puts no eos or other special token after "
                 "{count} answer(s), so the model cannot learn to stop there; "

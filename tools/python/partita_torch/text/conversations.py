@@ -71,7 +71,7 @@ def read_conversation(
     layout: Layout,
     template_for: Callable[[bool], ChatTemplate],
     defaults: Mapping[str, Any],
-    warnings: Findings,
+    faults: Findings,
     *,
     takes_images: bool = False,
 ) -> Conversation:
@@ -83,7 +83,7 @@ def read_conversation(
     template = template_for(bool(variables.get("tools")))
     if "documents" in template.source and _lists_objects(record, "documents"):
         variables["documents"] = record.items("documents")
-    reader = _MessageReader(record, template, warnings, takes_images)
+    reader = _MessageReader(record, template, faults, takes_images)
     messages: list[Message] = []
     first = 0
     for column, items in _columns(record, layout):
@@ -190,11 +190,11 @@ class _MessageReader:
         self,
         record: Record,
         template: ChatTemplate,
-        warnings: Findings,
+        faults: Findings,
         takes_images: bool,
     ) -> None:
         self._record, self._template = record, template
-        self._warnings, self._takes_images = warnings, takes_images
+        self._faults, self._takes_images = faults, takes_images
         self._position = 0, ""
 
     def read(self, item: Any, number: int, column: str) -> Message:
@@ -235,11 +235,14 @@ class _MessageReader:
 
     def _role(self, name: str, is_sharegpt: bool) -> str:
         template = self._template
-        if name not in _ROLES:
-            self._warnings.add(
+        # A template that names a role, such as 'environment', means it.
+        is_named = re.search(f"['\"]{re.escape(name)}['\"]", template.source)
+        if name not in _ROLES and not is_named:
+            self._faults.add(
                 self._record.where,
-                f"{{count}} message(s) have the unusual role {name[:40]!a}; "
-                "the loss counts only those of the role 'assistant'",
+                f"{{count}} message(s) have the unusual role {name[:40]!a}, "
+                "which the loss does not count; rename it to system, user, "
+                "assistant or tool",
             )
         if name in _SYNONYMS:
             is_meant = not is_sharegpt or template.has_token_for(name)
@@ -251,10 +254,10 @@ class _MessageReader:
     def _weight(self, given: Any) -> int:
         spelling = str(given).strip().casefold()
         if spelling not in _WEIGHTS:
-            self._warnings.add(
+            self._faults.add(
                 self._record.where,
-                "{count} message(s) have a weight other than 0 or 1, which is "
-                "taken for 1",
+                "{count} message(s) have a weight other than 0 or 1, and would "
+                "count in full; write 0 or 1",
             )
         return _WEIGHTS.get(spelling, 1)
 
@@ -291,12 +294,8 @@ class _MessageReader:
         template = self._template
         value = {} if is_blank(given) else parse_json(given)
         if isinstance(value, str):
-            self._warnings.add(
-                self._record.where,
-                "the arguments of {count} tool call(s) are no JSON object, so "
-                "the chat template gets them as text",
-            )
-        elif isinstance(given, str) and given.strip():
+            return value
+        if isinstance(given, str) and given.strip():
             if template.needs_json_text or template.prints_arguments:
                 return given
         elif template.needs_json_text:

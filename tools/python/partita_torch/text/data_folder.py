@@ -23,6 +23,7 @@ from .findings import Findings
 from .formats import read_records
 from .images import images_of
 from .labels import IGNORE_INDEX, Labels
+from .lengths import Lengths, Shape, TwoShapes, by_shape
 from .packed_rows import PADDING, packed_rows, require_packable
 from .preferences import PAIRS, Preferences, sides_of
 from .preview import spell_sample
@@ -37,7 +38,8 @@ from .records import (
 )
 from .rows import ArrayFile, Row, joined_rows, separate_rows
 from .samples import Encoder, Encoding, Sample
-from .tokenization import VocabularyCheck, fingerprint, special_ids
+from .text_files import read_text
+from .tokenization import fingerprint, special_ids
 
 MASK_PROBABILITY = 0.15
 # Records per call of the tokenizer, whose results are large Python objects.
@@ -85,6 +87,9 @@ class Request:
     show: int = 0
     max_images: int | None = None
     image_size: int | None = None
+    no_strict: bool = False
+    # Only `partita-torch train` sets this, which no flag does.
+    shapes: TwoShapes | None = None
 
 
 @dataclasses.dataclass
@@ -95,20 +100,29 @@ class Summary:
     kind: str = ""
     task: str = ""  # What the arrays train for, if that is known.
     samples: int = 0
-    truncated: int = 0
     tokens: int = 0  # Before truncation.
     dropped: int = 0
-    longest: int = 0
+    lengths: Lengths = dataclasses.field(default_factory=Lengths)
     labelled: int = 0  # The tokens that have a label.
-    # The second has the arrays of --validation-split.
-    arrays: dict[str, ArrayFile] = dataclasses.field(default_factory=dict)
-    held_out: dict[str, ArrayFile] = dataclasses.field(default_factory=dict)
+    largest_token: int = 0
+    # The embedding table needs so many rows, if the samples have tokens beyond it.
+    vocab_size: int | None = None
+    # The keys are a subset and the name of a shape; either may be "".
+    arrays: dict[tuple[str, str], dict[str, ArrayFile]] = dataclasses.field(
+        default_factory=dict
+    )
     class_count: int = 0
     classes: list[str] = dataclasses.field(default_factory=list)
     notes: list[str] = dataclasses.field(default_factory=list)
-    warnings: Findings = dataclasses.field(default_factory=Findings)
     # These are the rows and texts of the samples that --show asks for.
     shown: list[tuple[str, str]] = dataclasses.field(default_factory=list)
+
+    def rows(self, *, held_out: bool = False) -> int:
+        return sum(
+            arrays["input_ids"].rows
+            for (subset, _), arrays in self.arrays.items()
+            if (subset == own_files.SUBSETS[1]) == held_out
+        )
 
 
 def write_data_folder(request: Request) -> Summary:
@@ -126,23 +140,15 @@ def write_data_folder(request: Request) -> Summary:
             f"{expected_columns(layouts)}"
         )
     summary = Summary(fitting[0])
-    if len(fitting) > 1 and not isinstance(fitting[0], Preference):
-        summary.notes.append(
-            f"the columns {list(fitting[0])} are read, not {list(fitting[1])}; "
-            "the flags that end in -column choose others"
-        )
     encoding = _load_encoding(request, summary)
     encoder = _choose_encoder(request, encoding, first, summary)
-    has_chat_flags = request.chat_template or request.chat_template_kwargs
     sides = encoder.sides if isinstance(encoder, Preferences) else encoder
-    if has_chat_flags and not isinstance(sides, samples.Chats):
-        summary.notes.append(
-            f"the chat template is not used for {summary.kind}"
-        )
     masking = _masking(request, encoding, summary)
     encoded = _encode(encoder, encoding, itertools.chain([first], records))
     shown = list(itertools.islice(encoded, request.show))
-    stream = _count(itertools.chain(shown, encoded), summary)
+    stream = _checked(
+        request, encoding, itertools.chain(shown, encoded), summary
+    )
     if request.pack_samples:
         require_packable(summary.task or encoding.task)
     own_files.refuse_foreign_files(
@@ -156,27 +162,25 @@ def write_data_folder(request: Request) -> Summary:
         if share := request.validation_split:
             parts = split_stream(stream, share, scratch)
             subsets = dict(zip(own_files.SUBSETS, parts, strict=True))
-        for (subset, part), arrays in zip(
-            subsets.items(), (summary.arrays, summary.held_out), strict=False
-        ):
-            (scratch / subset).mkdir(exist_ok=True)
-            for row in _rows(request, encoder, part, summary.task):
-                if not arrays:
+        for subset, part in subsets.items():
+            rows = _rows(request, encoder, part, summary.task)
+            for shape, row in _with_shapes(request, rows):
+                if (subset, shape) not in summary.arrays:
                     _refuse_old_labels(request.output / subset, row)
-                    arrays |= _open_arrays(
-                        request, encoding, row, scratch / subset, files
+                    summary.arrays[subset, shape] = _open_arrays(
+                        request, encoding, row, scratch / subset, shape, files
                     )
                 for name, values in row.items():
-                    arrays[name].append(values)
-            if not arrays:
+                    summary.arrays[subset, shape][name].append(values)
+            if all(written != subset for written, _ in summary.arrays):
                 raise InputError(
                     f"{first.where}: {_why_empty(request, summary)}"
                 )
+        folders = {scratch, *(scratch.joinpath(*x) for x in summary.arrays)}
         names: list[str] = []
         descriptions: dict[str, object] = {}
-        if (
-            isinstance(encoder, samples.Texts | samples.Words)
-            and "labels" in summary.arrays
+        if isinstance(encoder, samples.Texts | samples.Words) and any(
+            "labels" in arrays for arrays in summary.arrays.values()
         ):
             names = _number_classes(encoding.labels, summary)
             descriptions["classes.json"] = encoding.labels.classes
@@ -185,21 +189,21 @@ def write_data_folder(request: Request) -> Summary:
         if masking:
             descriptions["masking.json"] = masking
         # A subset can also be given by itself.
-        for subset, (name, content) in itertools.product(
-            {"", *subsets}, descriptions.items()
+        for folder, (name, content) in itertools.product(
+            folders, descriptions.items()
         ):
             text = json.dumps(
                 content, indent=2 if name == "chat.json" else None
             )
-            (scratch / subset / name).write_text(text + "\n")
+            (folder / name).write_text(text + "\n")
         origin = {
             "model": request.model,
             "fingerprint": fingerprint(encoding.tokenizer),
             "subsets": [name for name in subsets if name],
             **({"images": request.max_images} if request.max_images else {}),
         }
-        for subset in {"", *subsets}:
-            own_files.write_origin(scratch / subset, origin)
+        for folder in folders:
+            own_files.write_origin(folder, origin)
         stale = own_files.stale_files(request.output, scratch)
     for file in stale:
         file.unlink()
@@ -208,12 +212,9 @@ def write_data_folder(request: Request) -> Summary:
         for where, sample in shown
         for side in sides_of(sample)
     ]
-    prefers_left = encoding.tokenizer.truncation_side == "left"
-    if summary.truncated and prefers_left and not request.truncate:
-        summary.notes.append(
-            "samples lose their ends; the tokenizer itself would truncate on "
-            "the left, as --truncate left does"
-        )
+    if not is_model_token(encoding.config, summary.largest_token):
+        summary.vocab_size = max(encoding.tokenizer.get_vocab().values()) + 1
+    summary.notes += encoding.remarks.messages() + encoding.faults.messages()
     return summary
 
 
@@ -243,6 +244,14 @@ def _rows(
             is_causal=task == "causal-lm",
         )
     return separate_rows(stream)
+
+
+def _with_shapes(
+    request: Request, rows: Iterable[Row]
+) -> Iterable[tuple[str, Row]]:
+    if request.shapes:
+        return by_shape(rows, request.shapes)
+    return (("", row) for row in rows)
 
 
 def _why_empty(request: Request, summary: Summary) -> str:
@@ -289,7 +298,7 @@ def _layouts(request: Request) -> list[Layout]:
 def _load_encoding(request: Request, summary: Summary) -> Encoding:
     tokenizer = load_tokenizer(request.model)
     if request.chat_template:
-        tokenizer.chat_template = request.chat_template.read_text("utf-8-sig")
+        tokenizer.chat_template = read_text(request.chat_template)
     config = pretrained.find_config(request.model)
     return Encoding(
         tokenizer,
@@ -299,11 +308,12 @@ def _load_encoding(request: Request, summary: Summary) -> Encoding:
         # Packed samples go on in the next row, so that none is truncated.
         sys.maxsize if request.pack else request.sequence_length,
         request.target_length or request.sequence_length,
-        request.truncate or "right",
+        request.truncate,
         request.prefix,
         request.chat_template_kwargs or {},
         summary.notes,
-        summary.warnings,
+        faults=Findings(),
+        remarks=Findings(),
     )
 
 
@@ -399,7 +409,6 @@ def _image_encoder(
     vision = Vision(request.model, encoding.config, count, request.image_size)
     if vision.processor.chat_template and not request.chat_template:
         encoding.tokenizer.chat_template = vision.processor.chat_template
-    summary.notes.append(f"images are {vision.describe()}")
     return ImageChats(encoding, summary.layout, vision)
 
 
@@ -414,11 +423,6 @@ def _text_encoder(
         summary.notes.append(
             "the model also needs targets to train; name their column with "
             "--target-column, and that of the texts with --source-column"
-        )
-    elif encoding.task is None and not request.pack:
-        summary.notes.append(
-            "the model's task is unknown, so samples get no eos token; pass "
-            "--task causal-lm to add it"
         )
     ends = summary.task == "causal-lm" or (
         request.pack and encoding.tokenizer.eos_token_id is not None
@@ -463,19 +467,10 @@ def _masking(
 def _encode(
     encoder: Encoder, encoding: Encoding, records: Iterator[Record]
 ) -> Iterator[tuple[str, Sample]]:
-    """Streams each record's place and sample, and reports what that lacks."""
-    warnings = encoding.warnings
-    vocabulary = VocabularyCheck(encoding.config, encoding.tokenizer, warnings)
+    """Streams each record's place and sample, and notes unused columns."""
     unused: dict[str, str] = {}
     while chunk := list(itertools.islice(records, _CHUNK)):
         for record, sample in zip(chunk, encoder.encode(chunk), strict=True):
-            sequences = sample.sequences
-            tokens = sequences["input_ids"]
-            if "decoder_input_ids" in sequences:
-                tokens = tokens + sequences["labels"]
-            vocabulary.check(record.where, tokens)
-            for message in record.warnings:
-                warnings.add(record.where, message)
             for column in record.unused_columns():
                 if len(unused) < _MAX_NAMED_COLUMNS:
                     unused.setdefault(column, record.where)
@@ -485,37 +480,54 @@ def _encode(
         encoding.notes.append(f"{where}: the columns {names!a} are not used")
 
 
-def _count(
-    encoded: Iterable[tuple[str, Sample]], summary: Summary
+def _checked(
+    request: Request,
+    encoding: Encoding,
+    encoded: Iterable[tuple[str, Sample]],
+    summary: Summary,
 ) -> Iterator[Sample]:
-    """Streams the samples, and counts their tokens in `summary`."""
-    unlabelled, first_unlabelled = 0, ""
+    """Streams the samples, and refuses at their end what would not be learnt."""
+    lengths, unlabelled = summary.lengths, Findings()
     for where, sample in encoded:
-        sequences = sample.sequences
-        tokens = len(sequences["input_ids"]) + sample.dropped
-        if "decoder_input_ids" in sequences:
-            tokens += len(sequences["labels"])
-        summary.samples += 1
-        summary.truncated += sample.dropped > 0
-        summary.tokens += tokens
-        summary.dropped += sample.dropped
-        summary.longest = max(summary.longest, tokens)
-        labels = sequences.get("labels", [])
-        labelled = len(labels) - labels.count(IGNORE_INDEX)
-        summary.labelled += labelled
-        if sample.dropped and labels and not labelled:
-            unlabelled += 1
-            first_unlabelled = first_unlabelled or where
-        yield sample
-    if unlabelled:
-        message = (
-            f"{first_unlabelled}: truncation leaves {unlabelled} of "
-            f"{summary.samples} samples no token to train on; raise "
-            "--sequence-length, or pass --truncate left"
+        lengths.add(where, sample)
+        labelled = _count(sample, summary)
+        if sample.dropped and sample.sequences.get("labels") and not labelled:
+            unlabelled.add(
+                where,
+                "truncation leaves {count} sample(s) no token to train on; "
+                "raise --sequence-length, or pass --truncate left",
+            )
+        # Once a refusal is certain, the rest is only measured.
+        if request.truncate or not lengths.too_long:
+            yield sample
+    if not request.no_strict:
+        encoding.faults.refuse()
+    if lengths.too_long and not request.truncate:
+        has_pairs = isinstance(summary.layout, Preference)
+        raise lengths.refusal(
+            Shape(encoding.length, encoding.target_length),
+            pretrained.position_limit(encoding.config),
+            ", with the prompt twice and both answers" * has_pairs,
         )
+    for message in unlabelled.messages():
         if not summary.labelled:
             raise InputError(message)
         summary.notes.append(message)
+
+
+def _count(sample: Sample, summary: Summary) -> int:
+    """Adds a sample's tokens to `summary`, and returns how many have a label."""
+    tokens = sample.sequences["input_ids"]
+    labels = sample.sequences.get("labels", [])
+    if "decoder_input_ids" in sample.sequences:
+        tokens = tokens + labels
+    labelled = len(labels) - labels.count(IGNORE_INDEX)
+    summary.samples += 1
+    summary.tokens += len(tokens) + sample.dropped
+    summary.dropped += sample.dropped
+    summary.labelled += labelled
+    summary.largest_token = max([summary.largest_token, *tokens])
+    return labelled
 
 
 def _refuse_old_labels(folder: Path, row: Row) -> None:
@@ -530,20 +542,25 @@ def _open_arrays(
     request: Request,
     encoding: Encoding,
     row: Row,
-    folder: Path,
+    subset: Path,
+    shape: str,
     files: contextlib.ExitStack,
 ) -> dict[str, ArrayFile]:
-    arrays = {}
+    arrays, folder = {}, subset / shape
+    folder.mkdir(parents=True, exist_ok=True)
+    lengths = Shape(request.sequence_length, encoding.target_length)
+    if request.shapes and shape == request.shapes.short_name:
+        lengths = request.shapes.short
     pad = pad_id(encoding.config, encoding.tokenizer)
     for name, values in row.items():
-        length: int | None = request.sequence_length
+        length: int | None = lengths.sequence
         if isinstance(values, int):
             length = None
         elif "decoder_input_ids" in row and name in (
             "decoder_input_ids",
             "labels",
         ):
-            length = encoding.target_length
+            length = lengths.target
         paddings = {
             "labels": IGNORE_INDEX,
             "attention_mask": 0,
@@ -560,7 +577,7 @@ def _open_arrays(
 def _number_classes(labels: Labels, summary: Summary) -> list[str]:
     """Returns the name of each code's class."""
     numbers = labels.finish()
-    for arrays in filter(None, (summary.arrays, summary.held_out)):
+    for arrays in summary.arrays.values():
         arrays["labels"].renumber(numbers)
     summary.classes = labels.classes
     summary.class_count = len(labels.classes) or max([0, *numbers]) + 1

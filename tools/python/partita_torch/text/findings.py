@@ -4,8 +4,14 @@
 
 import collections
 
-# A data set may have ever new names of columns or roles.
+from ..errors import InputError
+
+# A data set may have ever new names of members or roles.
 _MAX_KINDS = 100
+
+
+class DataFaults(InputError):
+    """Samples would not be learnt as they are given; each line has one cause."""
 
 
 class Findings:
@@ -26,3 +32,9 @@ class Findings:
             f"{self._first[text]}: {text.replace('{count}', str(count), 1)}"
             for text, count in self._counts.items()
         ]
+
+    def refuse(self) -> None:
+        """Raises DataFaults if anything was found."""
+        if found := self.messages():
+            advice = "--no-strict accepts such samples as they are"
+            raise DataFaults("\n".join([*found, advice]))

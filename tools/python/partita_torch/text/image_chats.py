@@ -84,15 +84,14 @@ class ImageChats(Chats):
                     f"{record.where}: the processor fails on its images: {summary(error)}"
                 ) from None
 
-        room = self._encoding.length - (vision.count - len(images)) * len(
-            vision.tokens
-        )
+        reserved = (vision.count - len(images)) * len(vision.tokens)
+        room = self._encoding.length - reserved
         kept = (
             slice(-room, None)
             if self._encoding.truncate == "left"
             else slice(room)
         )
-        if tokens[kept].count(vision.token) != len(
+        if self._encoding.truncate and tokens[kept].count(vision.token) != len(
             images
         ) * vision.tokens.count(vision.token):
             raise InputError(
@@ -103,7 +102,8 @@ class ImageChats(Chats):
             "input_ids": tokens[kept],
             "labels": self._labels(record, chat, tokens)[kept],
         }
-        return Sample(sequences, max(0, len(tokens) - room), images=pixels)
+        dropped = max(0, len(tokens) - room)
+        return Sample(sequences, dropped, images=pixels, reserved=reserved)
 
     def _labels(
         self, record: Record, chat: Chat, tokens: list[int]

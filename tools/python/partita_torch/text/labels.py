@@ -120,9 +120,6 @@ class Labels:
         names = list(self._of_file or self._codes)
         unknown = [name for name in names if head.find(name) is None]
         if not unknown:
-            self._notes.append(
-                "the classes are numbered as by the model's head"
-            )
             return head
         if not self._of_file and len(unknown) < len(names) <= len(head):
             raise InputError(
@@ -130,10 +127,6 @@ class Labels:
                 f"the model's classes {head.names()[:20]}, but others are; "
                 "correct it, or list all classes in --classes"
             )
-        self._notes.append(
-            f"the model's head has other classes, {head.names()[:20]}; pass "
-            "--classes to match them, or export with --num-labels"
-        )
         return None
 
     def _sorted_names(self) -> list[str]:

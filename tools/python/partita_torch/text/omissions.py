@@ -1,11 +1,11 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Looks for each part of a chat in its text, and warns of those it misses."""
+"""Looks for each part of a chat in its text, and reports those it misses."""
 
 import json
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from .answers import Span
 from .conversations import THOUGHTS, function_of
@@ -19,10 +19,17 @@ _TAG_OR_WORD = re.compile(r"<[^<>\s]{1,40}>|(\w+)")
 _UNREAD = object()
 
 
+class Omission(NamedTuple):
+    message: str
+    # This is False for what is no part of the sample, as an unused column is,
+    # and for what a template removes from the history on purpose.
+    is_fault: bool = True
+
+
 def omissions(
     rendering: Rendering, answers: Mapping[int, list[Span]]
-) -> Iterator[str]:
-    """Yields a warning for each part that the model will not get as it is.
+) -> Iterator[Omission]:
+    """Yields each part that the model will not get as it is.
 
     `answers` has the spans that the loss counts, by the index of the message.
     """
@@ -30,19 +37,21 @@ def omissions(
     lost = rendering.marked - rendering.positions.keys()
     for index, message in enumerate(chat.messages):
         counted = "".join(text[a:b] for a, b in answers.get(index, []))
-        parts = list(_parts(index, message, chat.template.source))
-        if index in answers and not parts:
-            yield "{count} answer(s) are empty, and teach the model to stop"
-        if token := chat.template.end_of_turn.search(str(message)):
-            yield (
-                f"{{count}} message(s) spell {token[0]!a}, which becomes the "
-                "token that ends a turn"
-            )
-        for kind, place, value in parts:
+        for kind, place, value in _parts(index, message, chat.template.source):
             if place in lost or not _holds(text, value):
-                yield _left_out(kind)
+                if not place:
+                    is_answer = index in answers and kind == _member("refusal")
+                    yield _left_out(kind) if is_answer else _unused(kind)
+                elif _is_past_thought(rendering, place, value):
+                    yield Omission(
+                        "the chat template leaves out {count} thought(s) of "
+                        "earlier turns",
+                        is_fault=False,
+                    )
+                else:
+                    yield _left_out(kind)
             elif place and index in answers and not _holds(counted, value):
-                yield (
+                yield Omission(
                     f"the loss leaves out {{count}} {kind}, which the chat "
                     "template puts before the end of its generation prompt; "
                     "switch thinking on with --chat-template-kwargs"
@@ -51,9 +60,20 @@ def omissions(
         yield from _omitted_variables(rendering, answers)
 
 
+def _is_past_thought(rendering: Rendering, place: Place, value: Any) -> bool:
+    """True for a thought that a later turn follows."""
+    message, *later = rendering.chat.messages[place.message :]
+    if not any(each["role"] in ("user", "assistant") for each in later):
+        return False
+    # Some templates take the text beside a call for a thought.
+    if place.kind == "end" and message.get("tool_calls"):
+        return _holds(rendering.text_of_first(place.message + 1), value)
+    return place.kind in ("start", "thought")
+
+
 def _omitted_variables(
     rendering: Rendering, answers: Mapping[int, list[Span]]
-) -> Iterator[str]:
+) -> Iterator[Omission]:
     # A call names its tool too, so only the prompts can show the schema.
     prompts = rendering.text
     for start, end in sorted(sum(answers.values(), []), reverse=True):
@@ -68,16 +88,17 @@ def _omitted_variables(
                 if not _holds(prompts, texts):
                     yield _left_out(f"of the {name}")
         elif name not in rendering.chat.template.source:
-            yield (
+            yield Omission(
                 f"{{count}} chat(s) set {name[:40]!a}, which is no variable of "
-                "the chat template"
+                "the chat template",
+                is_fault=False,
             )
 
 
 def _parts(
     index: int, message: Mapping[str, Any], template: str
 ) -> Iterator[tuple[str, Place | None, Any]]:
-    """Yields each part's name in a warning, its marker and its value."""
+    """Yields each part's name in a report, its marker and its value."""
     role = message["role"]
     for key, value in message.items():
         if key in _CONTROLS or is_blank(value):
@@ -103,15 +124,23 @@ def _parts(
                 yield "tool call(s)", place, [call["name"], arguments]
         # The name beside a tool's result only repeats that of the call.
         elif key != "name" or role in ("system", "user", "assistant"):
-            kind = f"value(s) of the messages' member {key[:40]!a}"
+            kind = _member(key)
             if key not in template:
                 yield kind, None, _UNREAD
             elif isinstance(value, str | list | dict):
                 yield kind, None, value
 
 
-def _left_out(kind: str) -> str:
-    return (
+def _member(key: str) -> str:
+    return f"value(s) of the messages' member {key[:40]!a}"
+
+
+def _unused(kind: str) -> Omission:
+    return Omission(f"{{count}} {kind} are not used", is_fault=False)
+
+
+def _left_out(kind: str) -> Omission:
+    return Omission(
         f"the chat template leaves out {{count}} {kind}; pass --chat-template "
         "FILE to train on them"
     )

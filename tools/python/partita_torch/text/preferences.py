@@ -105,7 +105,7 @@ class Preferences:
                 else slice(kept)
             )
             if set(labels[part][1:]) <= {IGNORE_INDEX}:
-                self._encoding.warnings.add(
+                self._encoding.remarks.add(
                     record.where,
                     "{count} pair(s) are left out, as truncation leaves an "
                     "answer no token; a row holds the prompt twice and both "

@@ -51,8 +51,6 @@ class Record:
     fields: dict[str, Any]
     # The names that the file itself gives to the class numbers of a column.
     class_names: dict[str, list[str]] = dataclasses.field(default_factory=dict)
-    # The reader warns of these, in the form that Findings takes.
-    warnings: Iterable[str] = ()
     # The paths of images are relative to this.
     folder: Path = Path()
     _used: set[str] = dataclasses.field(default_factory=set)

@@ -77,6 +77,10 @@ class Rendering:
         common = common_start(tail, self.text[start:])
         return Continuation(start, tail, len(common))
 
+    def text_of_first(self, count: int) -> str:
+        """The text of a chat of these messages, or "" if it has none."""
+        return self._locate(self.chat.messages[:count])[0] or ""
+
     def _render(self, messages: list[Message], prompts: bool = False) -> str:
         text: str = self.chat.template.apply(
             messages,

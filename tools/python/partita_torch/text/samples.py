@@ -14,6 +14,11 @@ from .labels import IGNORE_INDEX, Labels
 from .records import Instruction, Layout, Record
 from .tokenization import Framing
 
+_NO_END = (
+    "the model has no eos token to end {count} answer(s) with, so it cannot "
+    "learn to stop; set eos_token in its tokenizer_config.json"
+)
+
 
 class Sample(NamedTuple):
     """What one record adds to each array, before padding."""
@@ -22,6 +27,8 @@ class Sample(NamedTuple):
     dropped: int = 0  # The tokens that truncation took.
     label: int | None = None  # The code of the whole sample's class.
     images: Any = None  # A chat with images has their pixels as an array.
+    dropped_of_target: int = 0  # These are among `dropped`.
+    reserved: int = 0  # The positions that its row keeps for further images.
 
 
 @dataclasses.dataclass
@@ -34,23 +41,24 @@ class Encoding:
     labels: Labels
     length: int
     target_length: int
-    truncate: str
+    truncate: (
+        str | None
+    )  # Without a side, a sample that is too long is refused.
     prefix: str
     template_variables: dict[str, Any]
     notes: list[str]
-    warnings: Findings
+    # These are the causes for which samples would not be learnt as they are given.
+    faults: Findings
+    remarks: Findings
 
     def framing(self) -> Framing:
-        return Framing(self.tokenizer, self.length, self.truncate)
+        return Framing(self.tokenizer, self.length, self.truncate or "right")
 
     def end_of_text(self) -> list[int]:
         """The eos token, by which a causal model learns to stop."""
         if self.tokenizer.eos_token_id is not None:
             return [self.tokenizer.eos_token_id]
-        own = pretrained.token_ids(self.config, "eos_token_id")[:1]
-        if not own:
-            self.notes.append("the model has no eos token to end samples with")
-        return own
+        return pretrained.token_ids(self.config, "eos_token_id")[:1]
 
 
 class Encoder(Protocol):
@@ -100,22 +108,15 @@ class Completions:
         self._end = encoding.end_of_text()
         # The end token belongs to the completion, so that the loss counts it.
         self._end, self._framing.end = self._end or self._framing.end, []
-        self._notes, self._has_noted = encoding.notes, False
+        self._faults = encoding.faults
 
     def encode(self, records: Sequence[Record]) -> Iterator[Sample]:
         framing = self._framing
         prompts = [self._prefix + r.text(self._layout[0]) for r in records]
         answers = [r.text(self._layout[1]) for r in records]
         texts = [a + b for a, b in zip(prompts, answers, strict=True)]
-        for record, end, start in zip(records, prompts, answers, strict=True):
-            joint = end[-1] + start[0]
-            if joint.isascii() and joint.isalnum() and not self._has_noted:
-                self._has_noted = True
-                self._notes.append(
-                    f"{record.where}: nothing separates {end[-20:]!a} from "
-                    f"{start[:20]!a}; begin completions with a space if they "
-                    "start a new word"
-                )
+        for record in () if self._end else records:
+            self._faults.add(record.where, _NO_END)
         for prompt, body, answer in zip(
             framing.encode(prompts), framing.encode(texts), answers, strict=True
         ):
@@ -153,7 +154,8 @@ class Chats:
             tokenizer,
             self._stops,
             encoding.template_variables,
-            encoding.warnings,
+            encoding.faults,
+            encoding.remarks,
         )
 
     def encode(self, records: Sequence[Record]) -> Iterator[Sample]:
@@ -191,6 +193,7 @@ class Translations:
             encoding.tokenizer, encoding.target_length, "right", is_target=True
         )
         self._end = [] if self._target.end else encoding.end_of_text()
+        self._faults = encoding.faults
         config = encoding.config
         self._start = pretrained.token_ids(config, "decoder_start_token_id")[:1]
         # These decoders start with the language token that ends the target.
@@ -205,6 +208,8 @@ class Translations:
     def encode(self, records: Sequence[Record]) -> Iterator[Sample]:
         sources = [self._prefix + r.prompt(self._layout) for r in records]
         targets = [r.text(self._layout[1]) for r in records]
+        for record in () if self._end or self._target.end else records:
+            self._faults.add(record.where, _NO_END)
         for source, target in zip(
             self._source.encode(sources),
             self._target.encode(targets),
@@ -218,8 +223,9 @@ class Translations:
                 "decoder_input_ids": shifted[: self._target.length],
                 "labels": labels,
             }
-            dropped = self._source.excess(source) + self._target.excess(target)
-            yield Sample(sequences, dropped)
+            of_target = self._target.excess(target)
+            dropped = self._source.excess(source) + of_target
+            yield Sample(sequences, dropped, dropped_of_target=of_target)
 
 
 class Words:

@@ -35,7 +35,14 @@ _DECOMPRESSORS: dict[str, Callable[[Path, str], Any]] = {
     ".gz": gzip.open,
     ".xz": lzma.open,
 }
-_NO_TEXT = re.compile("[\0\ud800-\udfff]")
+# The little-endian mark of UTF-32 begins with that of UTF-16, so it comes first.
+_MARKED = {
+    "utf-32": (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE),
+    "utf-16": (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE),
+}
+# The decoder reads ahead. So that a fault has its line, it becomes a NUL first.
+_AS_NUL = "partita-nul"
+codecs.register_error(_AS_NUL, lambda error: ("\0", error.end))
 # An object such as {"version": 1, "data": [{...}, ...]} wraps its records.
 _WRAPPER = re.compile(
     r'\s*\{[^\[{]*"(data|examples|items|records|rows)"\s*:\s*\[\s*\{'
@@ -47,6 +54,11 @@ def suffix_of(path: Path) -> str:
     """The suffix in lower case, without that of a compression."""
     is_compressed = path.suffix.lower() in _DECOMPRESSORS
     return (Path(path.stem) if is_compressed else path).suffix.lower()
+
+
+def read_text(path: Path) -> str:
+    """Reads a whole file, such as a template, to which no flag applies."""
+    return "".join(_pieces(path, None, otherwise=""))
 
 
 def read_lines(
@@ -130,23 +142,27 @@ def read_csv(
         yield Record(where, dict(zip(names, row, strict=False)))
 
 
-def _pieces(path: Path, encoding: str | None) -> Iterator[str]:
+def _pieces(
+    path: Path,
+    encoding: str | None,
+    otherwise: str = ", or pass --encoding, such as cp1252, or --format",
+) -> Iterator[str]:
     """The text in pieces that end at a line's end or after _PIECE characters."""
     opener: Any = _DECOMPRESSORS.get(path.suffix.lower(), open)
     line, starts_line = 1, True
     try:
         with opener(path, "rb") as raw:
-            marks = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-            encoding = encoding or (
-                "utf-16" if raw.peek(2)[:2] in marks else "utf-8"
+            start = raw.peek(4)
+            encoding = encoding or next(
+                (name for name, x in _MARKED.items() if start.startswith(x)),
+                "utf-8",
             )
-            text = io.TextIOWrapper(raw, encoding, errors="surrogateescape")
+            text = io.TextIOWrapper(raw, encoding, errors=_AS_NUL)
             while piece := text.readline(_PIECE):
-                if _NO_TEXT.search(piece):
+                if "\0" in piece:
                     raise InputError(
                         f"{path}:{line}: not {encoding} text, or holds a NUL; "
-                        "save the file as UTF-8, or pass --encoding, such as "
-                        "cp1252, or --format"
+                        f"save the file as UTF-8{otherwise}"
                     )
                 yield piece.removeprefix("\ufeff") if starts_line else piece
                 starts_line = piece.endswith("\n")

@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Checks a tokenizer's tokens, and adds its special ones exactly once."""
+"""Identifies a tokenizer's tokens, and adds its special ones exactly once."""
 
 import hashlib
 import json
@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from ..errors import InputError
-from .findings import Findings
 
 
 def fingerprint(tokenizer: Any) -> str:
@@ -29,40 +28,6 @@ def special_ids(tokenizer: Any) -> set[int]:
     """All special tokens, including those that have no role such as eos."""
     added = tokenizer.added_tokens_decoder.items()
     return {*tokenizer.all_special_ids, *(i for i, t in added if t.special)}
-
-
-class VocabularyCheck:
-    """Warns of tokens without an embedding, and of text without a token."""
-
-    def __init__(self, config: Any, tokenizer: Any, warnings: Findings) -> None:
-        self._tokenizer, self._warnings = tokenizer, warnings
-        text = config and config.get_text_config()
-        self._size = getattr(text, "vocab_size", None) or 2**31
-        self._beyond = ""
-        # Byte-level tokenizers need no unknown token, and name eos as one.
-        unknown = tokenizer.unk_token_id
-        others = (tokenizer.eos_token_id, tokenizer.bos_token_id)
-        self._unknown = None if unknown in others else unknown
-
-    def check(self, where: str, tokens: list[int]) -> None:
-        if (largest := max(tokens, default=0)) >= self._size:
-            self._beyond = self._beyond or self._describe(largest)
-            self._warnings.add(where, self._beyond)
-        if self._unknown in tokens:
-            self._warnings.add(
-                where,
-                "{count} sample(s) have text that the vocabulary lacks, which "
-                f"becomes {self._tokenizer.unk_token!a}",
-            )
-
-    def _describe(self, token: int) -> str:
-        spelling = self._tokenizer.convert_ids_to_tokens(token)
-        size = max(self._tokenizer.get_vocab().values()) + 1
-        return (
-            "{count} sample(s) have tokens beyond the model's embedding table "
-            f"of {self._size} rows, such as {spelling!a} ({token}); pass "
-            f"--vocab-size {size} to 'partita-torch export' to grow the table"
-        )
 
 
 class Framing:
