@@ -513,6 +513,12 @@ def test_tools_that_a_template_leaves_out_are_refused():
     assert "leaves out 1 of the tools" in said
 
 
+def test_a_system_column_that_a_template_leaves_out_is_refused():
+    save_tokenizer(chat_template=template().replace("'system', ", ""))
+    said = tokenize([{"system": "Be curt.", "messages": [ASK, HIGH]}], status=1)
+    assert "leaves out 1 text(s) of the column 'system'" in said
+
+
 def test_a_template_may_drop_the_thoughts_of_earlier_turns():
     body = "{{ m.content if loop.last or not m.tool_calls }}" + CALLS
     for source, chat in [

@@ -228,6 +228,7 @@ def test_an_adapter_on_the_hub_is_applied_once(monkeypatch):
         atol=1e-4,
         rtol=1e-4,
     )
+    assert "is merged into the weights" in export(model="some/tuned")
     shutil.rmtree("hub")
     assert "base model 'hub' is not found" in export(
         model="some/tuned", status=1

@@ -263,12 +263,14 @@ def test_all_forms_give_the_same_row(png):
 
 def test_a_bad_image_is_named(png):
     Path("set/cut.png").write_bytes(png[:200])
+    Image.new("I;16", (8, 8), 1000).save("set/deep.png")
     answer = say("assistant", "A blot")
     good = dict(messages=[say("user", {}, "What?"), answer], images=["a.png"])
     for change, message in [
         (dict(images=["b.png"]), "'b.png' does not exist"),
         (dict(images=["cut.png"]), "'set/cut.png' is broken"),
         (dict(images=["https://example.com/a.png"]), "download it first"),
+        (dict(images=["deep.png"]), "more than 8 bits"),
         (dict(images=[]), "has no file"),
         (dict(images=["a.png", "cut.png"]), "places for 1 image(s)"),
         (

@@ -113,6 +113,12 @@ def read_conversation(
             item = _say("system", record.text("system"))
             messages.insert(0, reader.read(item, 1, "system"))
             trained = [index + 1 for index in trained]
+        else:
+            faults.add(
+                record.where,
+                "the chat template leaves out {count} text(s) of the column "
+                "'system'; pass --chat-template FILE to train on them",
+            )
     return Conversation(template, messages, variables, trained)
 
 

@@ -76,21 +76,27 @@ def _source(record: Record, given: Any) -> Path | bytes:
 def open_image(record: Record, number: int, source: Path | bytes) -> Any:
     from PIL import Image, ImageOps
 
+    name = f"'{source}'" if isinstance(source, Path) else number
     try:
         with Image.open(
             source if isinstance(source, Path) else io.BytesIO(source)
         ) as image:
-            return ImageOps.exif_transpose(image).convert("RGB")
+            # Pillow would turn every level above 255 into white.
+            if not image.mode.startswith(("I", "F")):
+                return ImageOps.exif_transpose(image).convert("RGB")
     except (
         OSError,
         ValueError,
         SyntaxError,
         Image.DecompressionBombError,
     ) as error:
-        name = f"'{source}'" if isinstance(source, Path) else number
         raise InputError(
             f"{record.where}: image {name} is broken: {summary(error)}; replace it, or remove the row"
         ) from None
+    raise InputError(
+        f"{record.where}: image {name} has grey levels of more than 8 bits; "
+        "scale them to 0..255, and save it in 8 bits"
+    )
 
 
 def place_images(
