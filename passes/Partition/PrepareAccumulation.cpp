@@ -122,7 +122,8 @@ llvm::SetVector<StringRef> layersIn(ModuleOp module) {
   return layers;
 }
 
-/// A metric that needs the whole batch at once is no reason to refuse the run.
+/// A metric that needs the whole batch at once is no reason to refuse the
+/// micro-batches that a user asks for. The compiler adds none to such a model.
 void dropMetricsOfWholeBatch(func::FuncOp eval, int64_t batch) {
   SmallVector<StringRef> metrics;
   for (unsigned i = 0; i < eval.getNumResults(); ++i)
@@ -141,10 +142,13 @@ void dropMetricsOfWholeBatch(func::FuncOp eval, int64_t batch) {
                                        [](Diagnostic &) { return success(); });
         succeeded(SampleFlow::compute(*alone, batch, /*layouts=*/nullptr)))
       continue;
-    emitWarning(eval.getLoc())
+    InFlightDiagnostic remark =
+        emitRemark(eval.getLoc())
         << "output '" << metric
         << "' is left out of the evaluation: it works across the samples of "
            "the batch, which micro-batches divide";
+    remark.attachNote() << "to keep it, leave out --micro-batch, or return a "
+                           "sum or a mean over the samples";
     keepResults(eval, std::not_fn(isItsTerm));
   }
 }

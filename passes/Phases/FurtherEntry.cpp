@@ -7,8 +7,10 @@
 
 #include "passes/Phases/FurtherEntry.h"
 #include "dialects/SPMD/IR/Entries.h"
+#include "passes/Plan/Apply/Accumulation.h"
 #include "passes/Plan/Apply/FollowPlan.h"
 #include "passes/Plan/Apply/FollowState.h"
+#include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Request/PlanWriter.h"
 
 using namespace mlir;
@@ -44,6 +46,10 @@ static LogicalResult takePlan(FurtherEntry &entry, ModuleOp leader,
   ModuleOp module = *entry.module;
   plan::Plan plan = plan::followPlan(leader, module);
   plan::noteLeaderState(leader, module);
+  // An entry may have a graph of its own, with a metric that the leader lacks.
+  if (given.merged().microBatch.empty() && !plan.microBatch.empty() &&
+      !plan::tryAccumulation(module).change.empty())
+    plan.microBatch.clear();
   // The user's micro-batches may be meant for batch norm, and a pipeline needs
   // many. Otherwise they are as large as the leader's memory allows.
   double scale =
@@ -67,7 +73,11 @@ static LogicalResult takePlan(FurtherEntry &entry, ModuleOp leader,
   arranged->isComplete = true;
   options.usePlan(std::move(*arranged));
   options.search = planner::SearchMode::off;
-  return runPhase(module, Phase::plan, options);
+  if (failed(runPhase(module, Phase::plan, options)))
+    return failure();
+  return entry.trains ? plan::verifyNormGroups(
+                            module, "leave out such batches, as by --drop-last")
+                      : success();
 }
 
 LogicalResult runPhase(FurtherEntry &entry, Phase phase, ModuleOp leader,

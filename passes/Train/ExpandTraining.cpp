@@ -149,11 +149,6 @@ Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training,
   running.update(builder, loc, op.getMean(), kept.mean, momentum);
   auto count = static_cast<double>(
       ShapedType::getNumElements(withoutAxes(shapeOf(op.getX()), {1})));
-  if (count == 1)
-    emitWarning(loc) << "batch norm sees one value of each channel, so its "
-                        "result ignores its input and its running variance "
-                        "falls to 0; use a --batch of 2 or more, or "
-                        "--batch-norm frozen";
   running.update(builder, loc, op.getVariance(), kept.variance, momentum,
                  op.getUnbiased() ? count : 0);
   return y;

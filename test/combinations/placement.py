@@ -7,7 +7,7 @@
 """Reads from the compiler's IR those decisions that change what is trained.
 
 Gossip trains a replica on its own samples, and batch norm takes statistics of a
-micro-batch or of a shard. A search may choose any of these.
+micro-batch or of a shard.
 """
 
 import json

@@ -60,7 +60,7 @@ MODELS = {
             dtype="bfloat16",
         ),
         "groups: [{devices: 2, kind: rtx-4090}]\nlinks: {inside: pcie-4}",
-        "--frozen-type nf4 --balancing-loss 0.001",
+        "--frozen-type nf4 --balancing-loss 0.001 --micro-batch 1",
         # This is a tenth of the checkpoint. Most of it goes to nvcc's parser.
         6e9,
     ),

@@ -110,6 +110,7 @@ PROGRAMS += [
                          "1", "--pipeline-schedule", "zero-bubble"]),
         ("../exports/mixtral", 4, [
             "--class-axis=-1", "--pipeline", "2", "--balancing-loss", "0.1",
+            "--micro-batch", "1",
             "--split", "*.experts.*=expert:data"]),
     ]
 ]

@@ -17,11 +17,13 @@ bool partita::nn::logsScalar(Operation *op) {
 
 void partita::nn::dropScalar(ModuleOp module, StringRef variable,
                              const Twine &divisionClause) {
-  emitWarning(module.getLoc())
+  InFlightDiagnostic remark =
+      emitRemark(module.getLoc())
       << "output '" << variable.drop_front(strlen(kStepScalarPrefix))
       << "' is not logged for training steps: it works across the samples of "
          "the batch, "
-      << divisionClause << "; return a sum or a mean over the samples instead";
+      << divisionClause;
+  remark.attachNote() << "to keep it, return a sum or a mean over the samples";
   module.walk([&](AssignOp assign) {
     if (assign.getVariable() == variable)
       assign.erase();

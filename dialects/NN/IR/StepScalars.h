@@ -7,8 +7,8 @@
 //
 // A model that computes its own loss may return further scalars, such as an
 // accuracy. The step assigns each to a variable that the trainer logs. Training
-// does not depend on these scalars, so one is dropped if the plan divides the
-// batch in a way that keeps it from being computed.
+// does not depend on these scalars, so one is dropped if the user's options
+// divide the batch in a way that keeps it from being computed.
 //
 //===----------------------------------------------------------------------===//
 
@@ -22,8 +22,8 @@ namespace partita::nn {
 /// True if `op` writes a scalar output of the model for the log of each step.
 bool logsScalar(mlir::Operation *op);
 
-/// Erases `variable` and its assignments, and warns that the scalar is not
-/// logged because "it works across the samples of the batch, ". The warning
+/// Erases `variable` and its assignments, and remarks that the scalar is not
+/// logged because "it works across the samples of the batch, ". The remark
 /// continues with `divisionClause`, which says what divides the batch, such as
 /// "which micro-batches divide".
 void dropScalar(mlir::ModuleOp module, llvm::StringRef variable,

@@ -1,4 +1,5 @@
 partita_add_passes(PlanApply
+  Accumulation.cpp
   ApplyPlan.cpp
   ApplyStages.cpp
   AssignSplits.cpp
@@ -12,6 +13,7 @@ partita_add_passes(PlanApply
   FollowState.cpp
   MicroBatches.cpp
   NamedStages.cpp
+  NormGroups.cpp
   PreparePipeline.cpp
   PropagateSplits.cpp
   QueryHeads.cpp

@@ -53,7 +53,7 @@ bool hasMethod(Parameter &parameter) {
 class Choices {
 public:
   Choices(ModuleOp module, std::optional<SyncMethod> otherwise)
-      : module(module), grid(gridOf(module)), otherwise(otherwise) {
+      : module(module), otherwise(otherwise) {
     for (auto variable : module.getOps<nn::VariableOp>())
       if (variable.getRole() == nn::Role::parameter ||
           variable.getRole() == nn::Role::frozen)
@@ -130,15 +130,6 @@ private:
       emitError(loc) << text;
   }
 
-  /// Whether several ranks have nothing to combine: they hold different parts,
-  /// or compute the same.
-  bool isWholeAnyway(Parameter &parameter) const {
-    auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
-    return sync && sync.getAxes().empty() &&
-           !definitionOf(sync.getMethod()).shardsReplicas() &&
-           llvm::any_of(grid.getSizes(), [](int64_t size) { return size > 1; });
-  }
-
   void choose(StringRef name, Parameter &parameter) {
     Rule *chosen = parameter.lastRule ? &rules[*parameter.lastRule] : nullptr;
     SyncChoice choice;
@@ -161,15 +152,8 @@ private:
     }
     std::string why = apply(parameter, choice);
     if (why.empty()) {
-      if (!chosen)
-        return;
-      chosen->isUsed = true;
-      if (isWholeAnyway(parameter))
-        emitRemark(parameter.variable.getLoc())
-            << chosen->source << " changes nothing for parameter "
-            << quoted(name)
-            << ": its gradient is whole on every rank, without a call of its "
-               "own";
+      if (chosen)
+        chosen->isUsed = true;
       return;
     }
     if (!chosen)
@@ -268,7 +252,6 @@ private:
   }
 
   ModuleOp module;
-  GridAttr grid;
   /// The method of the parameters that no rule and no entry names.
   std::optional<SyncMethod> otherwise;
   llvm::MapVector<StringRef, Parameter, llvm::StringMap<unsigned>> parameters;

@@ -6,7 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Apply/MicroBatches.h"
-#include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -53,22 +52,9 @@ int64_t countMicroBatches(func::FuncOp step, ArrayRef<int64_t> sizes) {
 std::vector<int64_t> defaultMicroBatches(func::FuncOp step) {
   // With four for each pipeline rank, less than a fifth of a step is idle.
   constexpr int64_t kPerPipeRank = 4;
-  // Batch norm loses accuracy quickly below this (Wu and He, "Group
-  // Normalization", ECCV 2018).
-  constexpr int64_t kLeastForBatchNorm = 8;
-  int64_t batch = batchOrOne(step), shards = batchShardsOf(step);
-  int64_t share = llvm::divideCeilSigned(batch, shards);
-  bool hasBatchNorm = !step.getOps<nn::VarianceOp>().empty();
+  int64_t share = llvm::divideCeilSigned(batchOrOne(step), batchShardsOf(step));
   int64_t least =
       llvm::divideCeilSigned(share, dist::PipelineAttr::kMostMicroBatches);
-  // Each replica takes statistics of its own, and needs two samples for them.
-  auto gossip = dist::GossipAttr::of(step);
-  int64_t replicas = gossip ? gossip.getNumReplicas() : 1;
-  int64_t leastOfLast = replicas > 1 ? std::max(2 * replicas, shards) : 2;
-  if (hasBatchNorm)
-    least = std::clamp(
-        llvm::divideCeilSigned(kLeastForBatchNorm * replicas, shards), least,
-        share);
   std::vector<int64_t> sizes;
   int64_t most =
       share / (kPerPipeRank * dist::PipelineAttr::of(step).getNumPipeRanks());
@@ -81,9 +67,6 @@ std::vector<int64_t> defaultMicroBatches(func::FuncOp step) {
     if (share % size != 0)
       size = most;
     most = size == least ? 0 : size / 2;
-    while (hasBatchNorm && size < share &&
-           (batch - 1) % (size * shards) + 1 < leastOfLast)
-      ++size;
     sizes.push_back(size);
   } while (most > 0);
   return sizes;

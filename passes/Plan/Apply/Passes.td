@@ -247,12 +247,12 @@ def PreparePipeline : Pass<"partita-prepare-pipeline", "::mlir::ModuleOp"> {
   let description = [{
     What: runs `partita-prepare-accumulation` on a module that names no
     micro-batch, and leaves the size to `partita-assign-stages`, which knows the
-    batch shards. A model whose samples mix gets a warning, and runs with one
-    micro-batch.
+    batch shards. A model whose samples mix, or whose results micro-batches would
+    change, gets a warning, and runs with one micro-batch.
 
     Needs: the train phase.
 
-    Holds afterwards: if the step can be accumulated, the module has
+    Holds afterwards: if micro-batches change no result, the module has
     `dist.micro_batch`, and `partita.open_micro_batch` if this pass has set it.
 
     Example:

@@ -137,10 +137,32 @@ SplitOption GridProblem::givenOption(const Operation &operation,
   return optionOf(operation, items);
 }
 
+/// No other batch norm is an anchor.
+static bool isLocalNorm(const StepGraph &graph, const Anchor &anchor) {
+  return graph.signatures[graph.operations[anchor.operation].signature]
+             .kernel == nn::NormalizeOp::getOperationName();
+}
+
+/// Returns the only split of a local batch norm; see NormGroups.h.
+static plan::SplitItems splitOfLocalNorm(const StepGraph &graph,
+                                         const Anchor &norm,
+                                         const GridShape &grid) {
+  if (graph.batch == 1 || grid.numRanks() == 1)
+    return {};
+  const nn::IterationSpace &space =
+      *graph.spaceOf(graph.operations[norm.operation]);
+  plan::SplitItem samples{space.dims[norm.batch ? norm.batch->dim : 0].name,
+                          {}};
+  llvm::append_range(samples.axes, grid.names);
+  return {samples};
+}
+
 /// Every axis is used for one dimension, or for none.
 std::vector<SplitOption> GridProblem::freeOptions(const Anchor &anchor,
                                                   bool isTensorParallel) {
   const Operation &operation = graph.operations[anchor.operation];
+  if (isLocalNorm(graph, anchor))
+    return {optionOf(operation, splitOfLocalNorm(graph, anchor, shape()))};
   const nn::IterationSpace &space = *graph.spaceOf(operation);
   std::vector<std::pair<int, std::string>> uses = {{-1, "-"}};
   for (auto [i, dim] : llvm::enumerate(space.dims)) {
@@ -242,6 +264,8 @@ static plan::SplitItems splitOfResidual(const Anchor &sum,
 void GridProblem::listOptionsOfLayout(const plan::GridText &grid) {
   auto optionOfAnchor = [&](const Anchor &anchor) {
     const Operation &operation = graph.operations[anchor.operation];
+    if (isLocalNorm(graph, anchor))
+      return optionOf(operation, splitOfLocalNorm(graph, anchor, shape()));
     plan::SplitItems items = graph.shorthand->splitOf(
         {graph.sources[anchor.operation], *graph.spaceOf(operation),
          /*function=*/{}, /*follows=*/false, anchor.batch},

@@ -21,6 +21,7 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Fuse/RowLoop.h"
 #include "passes/Plan/Apply/ExpertSums.h"
+#include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Apply/SequenceParallel.h"
 #include "passes/Plan/Apply/Shorthand.h"
 #include "passes/Plan/Request/LayerSplits.h"
@@ -60,8 +61,9 @@ bool isAnchorByKind(mlir::Operation *op) {
            gather.getType().getNumElements();
   // `restoresSignal` is true of an inverse Fourier transform from a truncated
   // spectrum. In the forward pass, nn.conv_input_grad is a transposed
-  // convolution.
-  return plan::restoresSignal(op) ||
+  // convolution. A local batch norm must not follow its operand, since its
+  // split decides its result.
+  return plan::restoresSignal(op) || plan::isLocalNorm(op) ||
          isa<nn::ConvOp, nn::ConvInputGradOp, nn::MatmulOp, nn::AttentionOp,
              nn::LinearAttentionOp, nn::GatherOp, nn::RoutedMatmulOp>(op);
 }

@@ -213,12 +213,6 @@ std::vector<SplitRule> rulesInIr(ModuleOp trained) {
   if (trained->hasAttr(dist::kGridAttr) ||
       !trained.walk(hasSplit).wasInterrupted())
     return {};
-  trained.walk([](Operation *op) {
-    if (op->hasAttr(dist::kSplitAttr) && !nn::isForward(op))
-      emitWarning(op->getLoc())
-          << "the dist.split of a gradient holds for this IR, but reports and "
-             "plan files have those of the forward pass only";
-  });
   std::vector<SplitRule> rules;
   for (const auto &[name, layer] : layersOf(trained)) {
     const LayerOp *leader = nullptr;

@@ -120,7 +120,8 @@ static void bindMemory(CommandLine &line, PlanRequest &options) {
       line, "--micro-batch", "N[,N...]",
       "accumulate gradients over micro-batches of N samples per rank, to save "
       "activation memory; a list has one size per batch shard (default in a "
-      "pipeline: about four micro-batches for each pipeline rank)",
+      "pipeline: about four micro-batches for each pipeline rank, if they "
+      "change no result)",
       options.microBatch, INT32_MAX,
       "a positive number of samples, or one per batch shard, for "
       "example 8 or 8,8,2")

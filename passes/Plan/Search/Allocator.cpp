@@ -48,7 +48,7 @@ public:
             batch, std::vector<double>(size_t(shards), 1))) {
     if (const auto &table = footprint.grid->givenShares()) {
       fixedShares = int64_t(table->size()) == shards ? *table : balanced;
-    } else if (rule == ShareRule::equal) {
+    } else if (rule == ShareRule::equal || options.keepsBatchShards) {
       fixedShares = balanced;
     } else if (rule == ShareRule::dataSheet) {
       std::vector<double> flops(size_t(shards), 0);

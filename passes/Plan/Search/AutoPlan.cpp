@@ -15,6 +15,7 @@
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "passes/Plan/Apply/ApplyPlan.h"
+#include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Search/Passes.h"
 #include "passes/Plan/Search/Search.h"
 
@@ -61,6 +62,11 @@ struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
     OpPassManager apply(ModuleOp::getOperationName());
     plan::applyPlan(module, apply, resolved->plan);
     if (failed(runPipeline(apply, module)))
+      return signalPassFailure();
+    // Whoever brings a complete plan knows whether the step will run. That of
+    // an entry for evaluations does not.
+    if (!(given.decisions && given.decisions->isComplete) &&
+        failed(plan::verifyNormGroups(module, "use a larger --batch")))
       signalPassFailure();
   }
 

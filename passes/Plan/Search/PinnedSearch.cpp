@@ -134,12 +134,6 @@ void dropObeyedRules(ModuleOp trained, SearchOptions &options) {
 static FailureOr<Resolution> applyRules(ModuleOp trained, SearchOptions options,
                                         plan::Plan unpinned,
                                         const Lowering &lowering) {
-  // The micro-batches were chosen for the old shards. On larger ones they would
-  // divide the samples that a batch norm must see together.
-  auto step = trained.lookupSymbol<func::FuncOp>("step");
-  if (!unpinned.microBatch.empty() && options.microBatch.empty() &&
-      !step.getOps<nn::NormalizeOp>().empty())
-    return failure();
   options.usePlan(std::move(unpinned));
   options.explains = true;
   FailureOr<Resolution> resolved = keepSplits(trained, options, lowering);

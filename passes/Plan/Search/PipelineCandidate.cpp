@@ -67,7 +67,7 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
   setup.makeExact();
   setup.zero = dist::zeroStageOf(shape.method);
   setup.microBatch.assign(graph.microBatch.begin(), graph.microBatch.end());
-  if (graph.microBatch.empty() && savings.canAccumulate)
+  if (graph.microBatch.empty() && savings.canAccumulate && savings.isExact)
     setup.microBatch = {shape.samples};
   dist::PipelineChoice &pipeline = setup.pipeline;
   pipeline.stages = loads.numStages();

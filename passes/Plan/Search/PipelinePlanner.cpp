@@ -78,7 +78,8 @@ PipelinePlanner::PipelinePlanner(mlir::func::FuncOp step,
   std::vector<std::vector<int64_t>> allSizes =
       sizesOfPipeRanks(machine, devices);
   bool needsEqualSizes = given.placesShards() || given.changesAlgorithm() ||
-                         graph.microBatch.size() > 1;
+                         graph.microBatch.size() > 1 ||
+                         options.keepsBatchShards;
   bool areSizesOpen =
       given.pipeline.widths.empty() && !options.grid && !needsEqualSizes;
   if (!givenSizes.empty()) {
@@ -151,7 +152,7 @@ PipelinePlanner::gridsOf(const Division &division) const {
     if (given.changesAlgorithm() && given.zero > 0 && given.zeroGroup == 0 &&
         grid->sizes.size() > 1)
       return {{*grid, true}};
-    if (needsBatch || grid->sizes.back() == 1 ||
+    if (needsBatch || options.keepsBatchShards || grid->sizes.back() == 1 ||
         (given.zero > 0 && grid->sizes.back() == widest))
       return {{*grid, false}};
     return {{*grid, false}, {*grid, true}};
@@ -171,6 +172,7 @@ PipelinePlanner::gridsOf(const Division &division) const {
   std::vector<std::pair<GridShape, bool>> list;
   for (const plan::Degrees &layout : layouts) {
     if (common % (layout.ep * layout.cp * layout.tp) != 0 ||
+        (options.keepsBatchShards && layout.cp * layout.tp > 1) ||
         (given.zero > 0 && layout.tp == widest && !list.empty()))
       continue;
     if (layout.isDataParallel())

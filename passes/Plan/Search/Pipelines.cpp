@@ -15,7 +15,8 @@ bool allowsStages(const SearchOptions &options, const PlannerOptions &problem) {
   const Constraints &given = problem.constraints;
   return given.pipeline.numStages() == 0 && problem.knowsMemory &&
          problem.ranks > 1 && !problem.grid && !options.hasRules() &&
-         !options.sharesWork() && !given.placesShards();
+         !options.sharesWork() && !given.placesShards() &&
+         !problem.keepsBatchShards;
 }
 
 Offer offerOf(const Candidate &pipeline, Queue &queue) {

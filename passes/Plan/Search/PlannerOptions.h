@@ -35,9 +35,14 @@ struct PlannerOptions {
   /// The combinations of offloading and row slices that candidates may have,
   /// starting with neither; see extraSavingsOf.
   std::vector<ExtraSavings> extraSavings = {ExtraSavings()};
-  /// Whether the search may choose micro-batches even though batch norm would
-  /// then take its statistics per micro-batch.
+  /// Whether the search may choose micro-batches even though they would change
+  /// a result; see Accumulation.h.
   bool acceptsBatchStatistics = false;
+  /// True if a result depends on which samples a rank has at once, as with
+  /// local batch norm, or with batch norm in the user's micro-batches. Every
+  /// plan then uses all ranks, and divides the batch equally among them. It has
+  /// stages only if the user asks for them.
+  bool keepsBatchShards = false;
   /// False if the user's flags leave no micro-batch to choose.
   bool choosesMicroBatch = true;
   /// Micro-batch sizes that have been tried already. A plan that has one of

@@ -29,6 +29,11 @@ enum Freedom : unsigned {
   kAllFreedoms = 15
 };
 
+/// What the advice of --micro-batch must add if that changes a result.
+constexpr const char *kPerMicroBatch =
+    " (batch norm, a balancing loss or a metric across samples is then taken "
+    "per micro-batch)";
+
 /// Returns the flags that ask for the candidate's decisions in `freedoms`.
 std::string optionsOf(const Candidate &candidate, unsigned freedoms,
                       const Constraints &given) {
@@ -246,14 +251,14 @@ std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
       freer.constraints.stateShares.clear();
     }
     freer.acceptsBatchStatistics = freedoms & ofMicroBatch;
+    freer.keepsBatchShards |= freer.acceptsBatchStatistics && !savings.isExact;
     Candidate made =
         StepPlanner(freedoms & ofMicroBatch ? whole : graph, machine, freer)
             .quickPlan(corrections);
     std::tuple change(llvm::popcount(freedoms), made.estimate.seconds,
                       optionsOf(made, freedoms, given));
     if (freedoms & ofMicroBatch && !savings.isExact)
-      std::get<2>(change) += " (batch norm then takes its statistics per "
-                             "micro-batch)";
+      std::get<2>(change) += kPerMicroBatch;
     if (made.fits && (!cheapest || change < *cheapest))
       cheapest = change;
   }
@@ -269,6 +274,8 @@ std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
           adviseOnTraining(closest, graph);
   if (given.pipeline.numStages() == 1 && options.ranks > 1)
     text += "--pipeline auto, or ";
+  else if (options.keepsBatchShards)
+    text += "--pipeline N, or ";
 
   constexpr int64_t kMostTimes = 64;
   PlannerOptions more = options;
@@ -306,6 +313,9 @@ static std::string listWithheld(const PlannerOptions &problem,
   }
   if (!graph.microBatch.empty() && *llvm::max_element(graph.microBatch) > 1)
     text += "a smaller --micro-batch, ";
+  else if (graph.microBatch.empty() && problem.findSavings &&
+           !problem.findSavings().isExact)
+    text += std::string("--micro-batch N") + kPerMicroBatch + ", ";
   if (problem.recompute)
     text += "--recompute auto, ";
   return text;

@@ -8,6 +8,8 @@
 #include "passes/Plan/Search/Resolve.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/Apply/NamedStages.h"
+#include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Request/Pins.h"
 #include "passes/Plan/Search/DilocoSearch.h"
 #include "passes/Plan/Search/PinnedSearch.h"
@@ -88,6 +90,15 @@ FailureOr<Resolution> keepSplits(ModuleOp trained, SearchOptions options,
   return Selection(trained, options, lowering).complete(*given);
 }
 
+/// True if the compiler has chosen cuts between pipeline ranks of unequal
+/// width, and with them among how many ranks a layer divides the batch.
+static bool cutsChooseBatchShards(const SearchOptions &options,
+                                  const dist::PipelineChoice &chosen) {
+  return !llvm::all_equal(chosen.widths) &&
+         options.merged().pipeline.firstLayers.empty() &&
+         !stages::namesEveryStage(chosen);
+}
+
 FailureOr<Resolution> resolvePlan(ModuleOp trained, SearchOptions options,
                                   const Lowering &lowering) {
   if (options.decisions && options.decisions->isComplete)
@@ -110,8 +121,16 @@ FailureOr<Resolution> resolvePlan(ModuleOp trained, SearchOptions options,
       !isSearched              ? keepSplits(trained, options, lowering)
       : options.splits.empty() ? searchSplits(trained, options, lowering)
                                : searchAroundRules(trained, options, lowering);
-  if (succeeded(resolved))
-    resolved->plan.isComplete = true;
+  if (failed(resolved))
+    return failure();
+  if (cutsChooseBatchShards(options, resolved->plan.pipeline) &&
+      plan::hasLocalNorm(trained))
+    return emitError(UnknownLoc::get(trained.getContext()))
+           << "--batch-norm local: the stages have unequal numbers of ranks, "
+              "so the cuts would decide which samples share their statistics; "
+              "choose the cuts by --stage, give all stages as many --ranks, or "
+              "pass --batch-norm global";
+  resolved->plan.isComplete = true;
   return resolved;
 }
 

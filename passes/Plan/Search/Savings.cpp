@@ -10,11 +10,9 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
-#include "passes/Partition/Passes.h"
-#include "passes/Partition/SampleFlow.h"
+#include "passes/Plan/Apply/Accumulation.h"
 #include "passes/Plan/Cost/FusedStep.h"
 #include "passes/Plan/Cost/StepChain.h"
-#include "passes/Plan/Search/Lowered.h"
 #include "passes/Plan/Search/Tuning.h"
 #include "passes/Recompute/Recomputation.h"
 
@@ -151,15 +149,10 @@ Savings savingsOf(ModuleOp trained, const StepGraph &graph,
       savings.blocks = blocks;
   }
 
-  Lowered copy{trained.clone()};
-  copy.module.get()->setAttr(dist::kMicroBatchAttr,
-                             DenseI64ArrayAttr::get(trained.getContext(), 1));
-  copy.run([](OpPassManager &manager) {
-    manager.addPass(createPrepareAccumulation());
-  });
-  func::FuncOp step = stepOf(*copy.module);
-  int64_t batch = nn::batchOf(step).value_or(0);
-  savings.canAccumulate = copy.error.empty() && batch > 1;
+  const plan::AccumulationTrial trial = plan::tryAccumulation(trained);
+  func::FuncOp step = stepOf(*trial.prepared);
+  savings.canAccumulate =
+      trial.error.empty() && nn::batchOf(step).value_or(0) > 1;
   if (!savings.canAccumulate)
     return savings;
   auto divisions = [](func::FuncOp function) {
@@ -168,13 +161,7 @@ Savings savingsOf(ModuleOp trained, const StepGraph &graph,
     });
   };
   savings.defersDivisor = divisions(step) > divisions(stepOf(trained));
-  SampleFlow flow = *SampleFlow::compute(step, batch, /*layouts=*/nullptr);
-  // The balancing loss is taken per micro-batch everywhere, so only batch norm
-  // keeps the search from accumulating.
-  savings.isExact =
-      llvm::none_of(step.getOps<nn::VarianceOp>(), [&](mlir::Operation *op) {
-        return flow.of(op) == Dependence::statistic;
-      });
+  savings.isExact = trial.change.empty();
   return savings;
 }
 

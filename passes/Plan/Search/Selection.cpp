@@ -8,6 +8,8 @@
 #include "passes/Plan/Search/Selection.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/Apply/Accumulation.h"
+#include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Request/Pins.h"
 #include "passes/Plan/Search/Comparisons.h"
 #include "passes/Plan/Search/DeviceChoice.h"
@@ -59,7 +61,16 @@ static bool countsRanks(const PlannerOptions &problem, const StepGraph &graph) {
   const Constraints &given = problem.constraints;
   return problem.grid || !given.devices.empty() || !given.splits.empty() ||
          given.placesShards() || given.extraRanks() > 0 ||
-         graph.microBatch.size() > 1;
+         graph.microBatch.size() > 1 || problem.keepsBatchShards;
+}
+
+/// A size of --micro-batch is that of one batch shard. So the number of shards
+/// decides how many samples a micro-batch has in all.
+static bool dependsOnBatchShards(ModuleOp trained, const StepGraph &graph) {
+  return plan::hasLocalNorm(trained) ||
+         (!graph.microBatch.empty() &&
+          *llvm::min_element(graph.microBatch) < graph.batch &&
+          !plan::tryAccumulation(trained).change.empty());
 }
 
 std::vector<int64_t> sizesOf(const dist::PipelineChoice &pipeline,
@@ -122,6 +133,8 @@ LogicalResult Selection::prepare(const plan::Plan &given,
                    : savings.emplace(
                          savingsOf(trained, *found.graph, *found.machine));
   };
+  problem.keepsBatchShards =
+      ranks > 1 && dependsOnBatchShards(trained, *found.graph);
   problem.ordersDevices = !countsRanks(problem, *found.graph);
   table.emplace(trained, options, lowering, *found.machine,
                 found.graph->numOperations);

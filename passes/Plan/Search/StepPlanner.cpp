@@ -34,6 +34,15 @@ static std::vector<GridShape> shapesOf(const StepGraph &graph,
   return grids;
 }
 
+/// True if plans must have as many batch shards as data parallelism has, so
+/// that their micro-batches have the same samples. A list of sizes says the
+/// number itself.
+static bool needsAllBatchShards(const StepGraph &graph,
+                                const PlannerOptions &options) {
+  return options.keepsBatchShards &&
+         (graph.microBatch.size() == 1 || options.acceptsBatchStatistics);
+}
+
 StepPlanner::StepPlanner(const StepGraph &graph, const cost::Machine &machine,
                          PlannerOptions given)
     : graph(graph), machine(machine), options(std::move(given)),
@@ -184,6 +193,19 @@ std::vector<StepPlanner::Sharding> StepPlanner::otherShardings() {
                      given.bucketBytes});
   }
 
+  if (needsAllBatchShards(graph, options)) {
+    const Grid &grid = gridAt(0);
+    const Splits plain{PlanKind::uniformGrid, grid, grid->dataParallel(),
+                       given.bucketBytes};
+    auto shardsOf = [&](const Splits &splits) {
+      return footprintOf(splits.grid, splits.choice).kindOfShard.size();
+    };
+    llvm::erase_if(all, [&](const Splits &splits) {
+      return shardsOf(splits) != shardsOf(plain);
+    });
+    all.push_back(plain);
+  }
+
   // Shardings differ by their tensors' layouts and by their ZeRO groups.
   auto keyOf = [&](const Footprint &footprint) {
     const auto &layout = footprint.grid->shape().layout;
@@ -312,8 +334,9 @@ Candidate StepPlanner::quickPlan(const Corrections &corrections) {
                    std::move(made));
   };
   consider(gridAt(0), gridAt(0)->dataParallel());
-  for (size_t i = 0; i < grids.size(); ++i)
-    consider(gridAt(i), withModelOverLastAxis(*gridAt(i)));
+  if (!needsAllBatchShards(graph, options))
+    for (size_t i = 0; i < grids.size(); ++i)
+      consider(gridAt(i), withModelOverLastAxis(*gridAt(i)));
   return candidateOf(best->first, best->second);
 }
 

@@ -152,18 +152,18 @@ def batch_norm() -> None:
     hosts = machine("{nodes: 2, kind: cpu-core}", "ethernet-10")
     model = INPUTS / "models/resnet_tiny.onnx"
     found = search(f"{model} --batch 32 {hosts} --pipeline 2")
-    assert found.plan["micro_batch"] in (32, [32]), found.plan["micro_batch"]
+    assert "micro_batch" not in found.plan, found.plan["micro_batch"]
     # The larger of two given shares is still one micro-batch.
     hosts = machine("{nodes: 4, kind: cpu-core}", "ethernet-10")
     shares = "--grid d=2 --split *=batch:d=8/3 --search on"
     found = search(f"{model} --batch 11 {hosts} --pipeline 2 {shares}")
-    assert found.plan["micro_batch"] in (8, [8]), found.plan["micro_batch"]
+    assert "micro_batch" not in found.plan, found.plan["micro_batch"]
 
 
 def replicas() -> None:
     """The planner's own choices leave gossip nothing to refuse."""
     resnet = f"{INPUTS}/models/resnet_tiny.onnx --sync gossip --emit=schedule"
-    # Every replica needs samples for its statistics in the last micro-batch.
+    # Every replica needs samples for its statistics.
     for batch in (25, 26, 27):
         run(
             f"partita compile {resnet} --batch {batch} --ranks 6 --pipeline 4 "

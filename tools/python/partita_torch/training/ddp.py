@@ -5,6 +5,7 @@
 import contextlib
 import copy
 import os
+import re
 import secrets
 import socket
 from collections.abc import Iterator, Mapping
@@ -121,6 +122,30 @@ def require_sampler(data: Any) -> None:
         )
 
 
+def _batch_shards(options: Mapping[str, Any]) -> int | None:
+    """Returns into how many shards the options divide the batch, if they tell."""
+    if options.keys() & {"plan", "split"} or options.get("search") == "on":
+        return None
+    if "grid" in options:
+        # Without roles, a line shards the batch, and so do a plane's columns.
+        text = str(options["grid"])
+        found = re.fullmatch(r"(?:\d+x)?(\d+)(?::(model|domain|batch))?", text)
+        if not found or ("x" in text and found[2]):
+            return None
+        return 1 if found[2] in ("model", "domain") else int(found[1])
+    degrees = dict(re.findall(r"(\w+)=(\w+)", str(options.get("layout", ""))))
+    counts = {name: int(x) for name, x in degrees.items() if x.isdigit()}
+    if "dp" in counts and degrees.get("fsdp") != "auto":
+        return counts["dp"] * counts.get("fsdp", 1)
+    ranks, stages = str(options.get("ranks")), str(options.get("pipeline", 1))
+    if not ranks.isdigit() or options.keys() & {"stage", "pipeline_placement"}:
+        return None
+    others = counts.get("pp", int(stages) if stages.isdigit() else 1)
+    others *= counts.get("tp", 1) * counts.get("cp", 1)
+    # Stages of unequal width are left to the compiler.
+    return int(ranks) // others if others and int(ranks) % others == 0 else None
+
+
 def batch_norm_options(
     module: nn.Module, options: Mapping[str, Any], keep_modes: bool
 ) -> dict[str, Any]:
@@ -143,7 +168,16 @@ def batch_norm_options(
             'batch_norm="file" for the statistics of the whole batch'
         )
     is_placed = options.keys() & {"ranks", "grid", "layout", "plan"}
-    ranks = {} if is_placed else {"ranks": process_group()[1]}
+    size = process_group()[1]
+    ranks = {} if is_placed else {"ranks": size}
+    if (shards := _batch_shards({**options, **ranks})) not in (None, size):
+        raise InputError(
+            f"under DDP, batch norms see the samples of each of {size} processes, "
+            f"but the options divide the batch into {shards} shard(s); give "
+            f"{size} data-parallel ranks, or pass "
+            'batch_norm="local" for the statistics of each shard, or "global" '
+            "for those of the whole batch"
+        )
     return {"batch_norm": "local", **ranks}
 
 
