@@ -287,10 +287,12 @@ class ImageBlocks(Blocks):
         )
         return self.reshape(y, -1, channels, *image)
 
-    def batch_norm(self, x):
+    def batch_norm(self, x, trains=False):
         """Is frozen where the plan asks for micro-batches, which would have statistics of their own."""
         _, channels, *image = self.shape(x)
-        trains = self.dice.chance(0.8) and self.whole_batch
+        trains |= self.dice.chance(0.8) and self.whole_batch
+        # The flag for local statistics holds for all nodes.
+        trains |= self.coupling == "local norm"
         axes = [0, *range(2, 2 + len(image))]
 
         def twin(x, gain, bias, mean, variance):
@@ -298,7 +300,12 @@ class ImageBlocks(Blocks):
                 return F.batch_norm(x, mean, variance, gain, bias, eps=1e-2)
             mean.lerp_(x.detach().mean(axes), 0.1)
             variance.lerp_(x.detach().var(axes, correction=0), 0.1)
-            return F.batch_norm(x, None, None, gain, bias, True, eps=1e-2)
+            return torch.cat(
+                [
+                    F.batch_norm(own, None, None, gain, bias, True, eps=1e-2)
+                    for own in x.tensor_split(self.norm_groups)
+                ]
+            )
 
         running = [
             self.store("running", v)

@@ -12,13 +12,24 @@ from plans import GROUP_OPTIMIZERS, OPTIMIZERS
 
 
 def short_length(net):
-    """So many samples are evaluated, which makes the last batch short."""
+    """So many samples are evaluated. Where metrics allow it, the last batch is short."""
+    if net.coupling == "metric":
+        return STEPS * net.batch
     return net.batch + net.batch // 2
+
+
+def balancing_loss(scores, chosen):
+    """That of the Switch Transformer, over all tokens of the batch."""
+    tokens, experts = scores.shape
+    shares = chosen.flatten().bincount(minlength=experts) / tokens
+    return experts * (shares * scores.mean(0)).sum()
 
 
 def train_twin(case, start, dtype, rounds=False):
     """Returns the losses, the change of each stored tensor, and the predictions."""
     net = case.network
+    if case.values("--batch-norm"):
+        net.norm_groups = case.ranks
 
     def cast(x):
         return x.to(dtype) if x.is_floating_point() else x
@@ -68,6 +79,9 @@ def train_twin(case, start, dtype, rounds=False):
     for step in range(STEPS):
         values, labels = forward(step)
         losses.append(net.loss(values[net.outputs[0]], labels))
+        for weight in case.values("--balancing-loss"):
+            routing = (values[name] for name in net.routing)
+            losses[-1] = losses[-1] + float(weight) * balancing_loss(*routing)
         optimizer.zero_grad()
         losses[-1].backward()
         for limit in case.values("--clip-norm"):
@@ -96,7 +110,10 @@ def train_twin(case, start, dtype, rounds=False):
             )
             for name in net.outputs
         }
-        if net.metric:
+        if net.coupling == "metric":
+            numbers = [values[net.metric] for values in batches]
+            results["metric"] = torch.stack(numbers).mean()
+        elif net.metric:
             terms = torch.cat([values[net.metric_terms] for values in batches])
             results["metric"] = terms[: short_length(net)].sum(1).mean()
     return {key: value.detach().double() for key, value in results.items()}

@@ -63,6 +63,8 @@ EXPERT_LAYOUTS = ("dp=3,ep=3", "fsdp=4,ep=2,dp=1", "dp=2,ep=2,tp=2")
 # These options say what is trained. All others must leave the result as it is.
 TRAINING = (
     "--optimizer",
+    "--batch-norm",
+    "--balancing-loss",
     "--group",
     "--clip-norm",
     "--ema",
@@ -236,12 +238,13 @@ class Case:
             if self.values("--lora") and self.seed % 2:
                 self.options.append("--fold-lora-scale on")
 
-    def choose_search(self):
+    def choose_search(self, ranks=None):
         """Devices are as slow and small as the network is, so that the search has reasons for every kind of plan."""
         dice, net = self.dice, self.network
-        ranks = dice.randint(2, 6)
-        if dice.chance(0.1):
-            return self.add(1, "--ranks", ranks)
+        if not ranks:
+            ranks = dice.randint(2, 6)
+            if dice.chance(0.1):
+                return self.add(1, "--ranks", ranks)
         elements = sum(
             net.examples[node.proto.name].numel() for node in net.nodes
         ) + 4 * sum(map(torch.numel, net.stored.values()))
@@ -445,3 +448,22 @@ class Case:
             ),
             "off",
         )
+
+
+class ShortCase(Case):
+    """A network whose result a search for memory could change; see ShortTrial."""
+
+    def __init__(self, seed, mode, large):
+        self.seed, self.dice, self.kind = seed, Dice(f"{seed} short"), "short"
+        coupling = Network.COUPLINGS[seed % len(Network.COUPLINGS)]
+        net = self.network = Network(seed, False, large, False, (), coupling)
+        self.options, self.cuda = [], mode == "emulated"
+        # A local batch norm needs two samples on each rank.
+        self.ranks = min(self.dice.randint(2, 4), net.batch // 2)
+        self.choose_training()
+        self.choose_search(self.ranks)
+        if coupling == "local norm":
+            self.add(1, "--batch-norm", "local")
+        elif coupling == "balancing":
+            self.add(1, "--balancing-loss", 0.5)
+        self.add(self.cuda, "--target", "cuda")

@@ -67,7 +67,13 @@ class Network(ImageBlocks, TokenBlocks, StepBlocks):
         flat=dict(COMMON, dense=8, mlp=3, batch_norm=2, experts=2, gram=1),
     )
 
-    def __init__(self, seed, whole_batch, large, is_step, without=()):
+    # These tie the samples of a batch together, though micro-batches would run.
+    COUPLINGS = ("local norm", "balancing", "metric", "global norm")
+
+    def __init__(
+        self, seed, whole_batch, large, is_step, without=(), coupling=None
+    ):
+        self.coupling, self.norm_groups, self.routing = coupling, 1, None
         dice = Dice(f"{seed} network")
         self.even = dice.chance(0.5)
         super().__init__(
@@ -92,6 +98,11 @@ class Network(ImageBlocks, TokenBlocks, StepBlocks):
             x = self.block(x)
             if is_step and self.shape(x)[-1] <= 64 and self.dice.chance(0.6):
                 x = getattr(self, self.dice.weighted(self.OF_STEPS))(x)
+        self.scope, self.dice = "coupled", Dice(f"{seed} coupled")
+        if coupling == "balancing":
+            x = self.experts(x, is_balanced=True)
+        elif coupling in ("local norm", "global norm"):
+            x = self.batch_norm(x, trains=True)
         self.scope, self.dice = "head", Dice(f"{seed} head")
         self.head(x)
         self.scope, self.dice = "metric", Dice(f"{seed} metric")
@@ -188,6 +199,8 @@ class Network(ImageBlocks, TokenBlocks, StepBlocks):
         loss = dice.weighted(
             dict(cross_entropy=5, mse=3, bce=1, huber=1, own=3)
         )
+        if loss == "own" and self.coupling == "metric":
+            loss = "mse"
         has_large_logits = (
             self.large and self.family == "tokens" and dice.chance(0.7)
         )
@@ -249,6 +262,11 @@ class Network(ImageBlocks, TokenBlocks, StepBlocks):
         """Sums a table of the samples' terms, in one of the layouts of real metrics."""
         table = self.slice(self.flatten(y), 1, 0, 5)
         table = self.metric_terms = self.unary("Sigmoid", table)
+        if self.coupling == "metric":
+            kind = self.dice.pick("ReduceMax", "ReduceMean")
+            number = self.reduce(kind, table, [0, 1], keep=False)
+            self.metric = self.binary("Mul", number, number)
+            return
         columns = self.shape(table)[1]
         layout = self.dice.pick("rows", "columns", "joined", "staged", "dot")
         self.metric_joins_samples = layout == "joined"

@@ -22,6 +22,9 @@ modes:
   pins       gives printed splits back as pins, which must leave the schedule as
              it is, and pins another split, which must be in the plan
 
+With --short, a network has local or global batch norm, a balancing loss or a
+metric across samples, and its devices are too small for data parallelism.
+
 verdicts, of which those in capitals fail the run:
   ok         the program is right
   refused    the compiler gave a reason that is meant for users
@@ -41,8 +44,9 @@ from pathlib import Path
 
 import torch
 from pin_trial import PinTrial
-from plans import Case, joined
+from plans import Case, ShortCase, joined
 from random_network import Network
+from short_trial import ShortTrial
 from traced_trial import TracedTrial
 from trial import Trial
 
@@ -79,7 +83,14 @@ def shrink(case, judge, result):
         without = set(range(10)) - set(case.network.blocks) | {block}
         net = case.network
         attempt(
-            Network(case.seed, net.whole_batch, net.large, net.is_step, without),
+            Network(
+                case.seed,
+                net.whole_batch,
+                net.large,
+                net.is_step,
+                without,
+                net.coupling,
+            ),
             case.options,
         )
     for option in case.options[:0:-1]:
@@ -106,6 +117,7 @@ def parse_arguments(words):
     add("seeds", type=seeds, help="A..B with both ends, or a list with commas")
     add("workdir", type=Path, help="keeps the files of each seed that fails")
     add("--large", action="store_true", help="add a tensor of 36 MB")
+    add("--short", action="store_true", help="make the search save memory")
     add("--shrink", action="store_true", help="reduce each seed that fails")
     add("--perturb", action="store_true", help="falsify an update of the twin")
     return parser.parse_args(words)
@@ -120,11 +132,13 @@ def main(words):
     toolchain = target and toolchain_for(target)
     counts = collections.Counter()
     for seed in arguments.seeds:
-        case = Case(seed, arguments.mode, arguments.large)
+        drawn = ShortCase if arguments.short else Case
+        case = drawn(seed, arguments.mode, arguments.large)
         folder = workdir / str(seed)
 
         def judge(case=case, folder=folder):
-            kind = TRIALS.get(arguments.mode, Trial)
+            usual = ShortTrial if arguments.short else Trial
+            kind = TRIALS.get(arguments.mode, usual)
             return kind(case, folder, arguments, toolchain).judge()
 
         verdict, seen = judge()

@@ -26,6 +26,8 @@ def long(command):
         long("traced 650..829"),
         "pins 921..922",
         long("pins 923..1099"),
+        "quick 0..2 --short",
+        long("quick 3..59 --short"),
         # Large tensors bring the fused loss head, chunked evaluation and other
         # schedules.
         "compile 400 --large",

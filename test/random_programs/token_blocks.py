@@ -148,8 +148,10 @@ class TokenBlocks(Blocks):
         )
         return self.transpose(self.reshape(y, length, -1, width), 1, 0, 2)
 
-    def experts(self, x):
+    def experts(self, x, is_balanced=False):
         """Routes each token to its top experts, in the form that exporters write."""
+        # A balancing loss needs all layers alike, so such a network has one.
+        need(is_balanced or self.coupling != "balancing")
         _, *positions, width = self.shape(x)
         count, hidden = self.dice.pick(3, 4, 5, 8), self.gated_width()
         is_gated, has_biases = self.dice.chance(0.6), self.dice.chance(0.4)
@@ -157,7 +159,11 @@ class TokenBlocks(Blocks):
         # These margins keep rounding from changing a choice.
         order = self.normal(STEPS * self.batch, *positions, count).argsort()
         margins = self.input(self.input_name("margins"), order.float())
-        logits = self.scale(self.unary("Tanh", self.dense(x, count)), 0.3)
+        if is_balanced:
+            router = self.store("router", self.normal(width, count) / width / 20)
+            logits = self.binary("MatMul", x, router)
+        else:
+            logits = self.scale(self.unary("Tanh", self.dense(x, count)), 0.3)
         scores = self.softmax(
             self.reshape(self.binary("Add", logits, margins), -1, count), -1
         )
@@ -167,6 +173,8 @@ class TokenBlocks(Blocks):
             lambda s: s.topk(k).indices,
             outputs=(".values", ""),
         )
+        if is_balanced:
+            self.routing = scores, chosen
         shares = self.op(
             "GatherElements",
             [scores, chosen],

@@ -103,9 +103,10 @@ class Trial:
         text = self.call(
             "partita", "compile", "model.onnx", *flags, *output, may_refuse=True
         )
-        # Micro-batches cannot join columns along the batch, and say so.
+        # The user's micro-batches cannot join columns along the batch, and say so.
         net = self.case.network
-        if net.metric_joins_samples and "left out of the evaluation" in text:
+        is_left_out = "--micro-batch" in flags and "left out of the eval" in text
+        if net.metric_joins_samples and is_left_out:
             net.metric = None
         if self.toolchain:
             self.toolchain.build(str(source), str(self.folder / "train"))
@@ -167,7 +168,8 @@ class Trial:
             flags = "--data short --weights saved --eval --metrics metrics"
             self.call("./train", *flags.split())
             row = json.loads(metrics.read_text())
-            results["metric"] = torch.tensor(row[f"eval_{net.metric}"])
+            found = row.get(f"eval_{net.metric}", torch.nan)
+            results["metric"] = torch.tensor(found)
         return results
 
     def train_alone(self, start):
