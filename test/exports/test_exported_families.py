@@ -4,13 +4,14 @@
 
 import json
 import os
+import subprocess
 from itertools import product
 from pathlib import Path
 
 import numpy as np
 import pytest
 from quick_build import run, toolchain_for
-from safetensors.numpy import load_file
+from safetensors.numpy import load_file, save_file
 
 EXPORTS = Path(__file__).resolve().parents[1] / "Inputs" / "exports"
 FAMILIES = sorted(path.stem for path in EXPORTS.glob("*.npz"))
@@ -25,10 +26,20 @@ ALL = [
 ]
 
 
-def state_dict(model, weights):
-    said = run(["partita", "export", model, "--weights", weights,
-                "--format", "torch", "-o", "state.safetensors"]).stderr
-    return load_file("state.safetensors"), said
+# The files of these families hold only the rows of a table that they use.
+TABLES = {"bert": "position_embeddings", "gpt2": "wpe", "t5": "attention_bias"}
+
+
+def state_dict(model, weights, *flags):
+    run(["partita", "export", model, "--weights", weights, *flags,
+         "--format", "torch", "-o", "state.safetensors"])
+    return load_file("state.safetensors")
+
+
+def tables_in(weights, name):
+    saved = load_file(f"{weights}/parameters.safetensors")
+    return {key.removesuffix("[rows]"): value for key, value in saved.items()
+            if name in TABLES and f"{TABLES[name]}.weight" in key}
 
 
 def open_family(name, plan):
@@ -66,15 +77,24 @@ def test_trains_as_in_pytorch(name, target, plan, many_gpus):
     rows = map(json.loads, Path("metrics").read_text().splitlines())
     np.testing.assert_allclose([row["loss"] for row in rows if "step" in row],
                                expected["losses"], rtol=1e-4)
-    before, _ = state_dict(model, "before")
-    after, said = state_dict(model, "after")
+    tables, base = tables_in("after", name), []
+    if tables:
+        said = subprocess.run(
+            ["partita", "export", model, "--weights", "after", "--format",
+             "torch", "-o", "no.safetensors"], capture_output=True, text=True)
+        assert said.returncode == 1 and "--base FILE" in said.stderr
+        save_file(tables_in("before", name), "base.safetensors")
+        base = ["--base", "base.safetensors"]
+    before = state_dict(model, "before", *base)
+    after = state_dict(model, "after", *base)
     for key in expected:
         kind, _, tensor = key.partition(":")
         if kind != "after" and "running_" not in tensor:
             continue
         # The file has no trace of T5's name for its tied embedding.
         tensor = "lm_head.weight" if tensor == "shared.weight" else tensor
-        if f"'{tensor}' was trained but is left out" in said:
+        if tensor in tables:
+            np.testing.assert_array_equal(after[tensor], tables[tensor])
             continue
         assert after[tensor].shape == expected[key].shape, tensor
         update = np.linalg.norm(expected[key] - before[tensor])

@@ -42,9 +42,9 @@ def train_and_predict(*flags, rate=0.3):
 
 
 def expect_merged(adapted, folder):
-    merged = adapted.merge_and_unload().bfloat16().state_dict()
-    for name, value in load_model(folder).bfloat16().state_dict().items():
-        torch.testing.assert_close(value, merged[name], atol=0, rtol=2**-7)
+    merged = adapted.merge_and_unload().state_dict()
+    for name, value in load_model(folder).state_dict().items():
+        torch.testing.assert_close(value, merged[name], atol=1e-7, rtol=1e-6)
 
 
 def test_lora_goes_from_the_hub_and_back():
@@ -82,9 +82,18 @@ def test_lora_goes_from_the_hub_and_back():
     assert not Path("tuned/notes.txt").exists()
     tuned = transformers.AutoModelForCausalLM.from_pretrained("tuned")
     assert tuned.config.use_cache
-    assert tuned.dtype == torch.bfloat16
+    assert tuned.dtype == torch.float32
     assert tuned.lm_head.weight is tuned.model.embed_tokens.weight
     expect_merged(adapted, "tuned")
+    for file in Path("tuned").glob("*.safetensors"):
+        for name, value in load_file(file).items():
+            is_trained = "q_proj" in name or "down_proj" in name
+            assert value.dtype == (torch.float32 if is_trained else torch.bfloat16)
+    export_result("hf", "tuned", "--trained-type", "original")
+    narrow = transformers.AutoModelForCausalLM.from_pretrained("tuned")
+    torch.testing.assert_close(
+        narrow.state_dict(), tuned.bfloat16().state_dict(), atol=0, rtol=0
+    )
     assert "must not replace" in export_result("hf", "hub", status=1)
 
     # A program takes the same folder for --weights.
@@ -106,7 +115,7 @@ def test_full_training_gives_a_whole_model():
     export()
     write_tokens()
     train_and_predict("--ranks", 2, "--zero", 3)
-    expect_logits(load_model("model.run/model"), 2e-2)
+    expect_logits(load_model("model.run/model"))
     assert "without --lora" in export_result("peft", "adapter", status=1)
 
 
@@ -212,7 +221,7 @@ def test_fp8_weights_are_decoded():
     write_tokens()
     train_and_predict("--lora", "all-linear=2", rate=0.1)
     expect_first_loss(load_model())
-    export_result("hf", "tuned")
+    export_result("hf", "tuned", "--trained-type", "original")
     saved = load_file("tuned/model.safetensors")
     assert {each.dtype for each in saved.values()} == {torch.bfloat16}
     expect_logits(load_model("tuned"), 5e-2)

@@ -6,9 +6,11 @@ import json
 import re
 from pathlib import Path
 
+import numpy as np
 import peft
 import pytest
 import timm
+import torch
 import transformers
 from harness import (
     CHAT_TEMPLATE,
@@ -135,6 +137,46 @@ def test_an_image_processor_gives_the_trained_size():
     processor = transformers.AutoImageProcessor.from_pretrained("tuned")
     (pixels,) = processor(Image.new("RGB", (90, 60)))["pixel_values"]
     assert pixels.shape == (3, 32, 32)
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "--resize 41 --normalize 0.5/0.25",
+        pytest.param("--resize 36x44 --interpolation bicubic", marks=pytest.mark.full),
+        pytest.param("--normalize imagenet", marks=pytest.mark.full),
+    ],
+)
+@pytest.mark.parametrize("kind", ["vit", pytest.param("timm", marks=pytest.mark.full)])
+def test_the_result_prepares_images_as_the_run_did(kind, flags):
+    if kind == "timm":
+        timm.models.save_for_hf(timm.create_model("test_convnext"), "hub")
+        flags = flags.replace("36x44", "44x44")
+    else:
+        sizes = dict(image_size=32, patch_size=8, hidden_size=8, intermediate_size=8)
+        config = transformers.ViTConfig(
+            **sizes, num_hidden_layers=1, num_attention_heads=1, initializer_range=0.3
+        )
+        transformers.ViTForImageClassification(config).save_pretrained("hub")
+        transformers.ViTImageProcessor(size=32).save_pretrained("hub")
+    export("--image-size", 32)
+    colours = np.random.default_rng(0).integers(256, size=(4, 4, 3), dtype="u1")
+    image = Image.fromarray(colours).resize((60, 60))
+    for name in "01":
+        Path("images", name).mkdir(parents=True)
+        image.save(f"images/{name}/0.png")
+    command = "partita train model.onnx --data images --batch 2 --cache-dir cache"
+    run(f"{command} --try-first off --predict logits.npy {flags}")
+    if kind == "timm":
+        tuned = timm.create_model("local-dir:model.run/model", pretrained=True)
+        settings = timm.data.resolve_model_data_config(tuned, use_test_size=True)
+        logits = tuned.eval()(timm.data.create_transform(**settings)(image)[None])
+    else:
+        processor = transformers.AutoImageProcessor.from_pretrained("model.run/model")
+        tuned = load_model("model.run/model", "ImageClassification")
+        logits = tuned(**processor(image, return_tensors="pt")).logits
+    expected = torch.from_numpy(np.load("logits.npy")[:1])
+    assert (logits - expected).norm() < 0.02 * expected.norm()
 
 
 @pytest.mark.parametrize("size", [64, 448])

@@ -204,7 +204,9 @@ def test_tied_head(h):
     expect_peft(h, lm, tokens, ["lm_head", "q_proj"], flags, plans)
 
     command = ["partita", "export", "model.onnx", "--weights", "saved"]
-    run(*command, "--format", "torch", "-o", "trained.safetensors")
+    state_dict = *command, "--format", "torch", "-o", "trained.safetensors"
+    expect_text(run(*state_dict, status=1), "tied table", "--untie")
+    run(*state_dict, "--untie")
     merged = load_file("trained.safetensors")
     saved = load_file("saved/parameters.safetensors")
     a, b = (saved[f"lm.lm_head.weight.lora_{factor}"] for factor in "AB")

@@ -27,10 +27,12 @@ chooseWeights(const Command &line, const std::string &weights,
   if (weights.empty() || areStartWeights)
     if (std::optional<launch::SavedWeights> result = launch::findResult(run))
       return result;
-  if (areStartWeights)
-    llvm::errs()
-        << "partita: note: the run '" << run
-        << "' has saved no weights, so its start weights are exported\n";
+  if (areStartWeights) {
+    fail("the run '" + run +
+         "' has saved no weights yet; to export the weights that it starts "
+         "from, name them with --weights on the command line");
+    return std::nullopt;
+  }
   std::optional<launch::SavedWeights> found =
       weights.empty() ? std::nullopt : launch::findWeights(weights);
   if (!found)
@@ -89,6 +91,17 @@ int runExport(const Words &words) {
       "with --format torch: the state dict (safetensors) that the model was "
       "exported from, for tensors and rows that the export left out",
       base, CommandLine::Path::input);
+  std::string trainedType;
+  line.choice("--trained-type", {"fp32", "original"},
+              "with --format onnx or hf: write trained tensors in float32 "
+              "(default), or in the type of the model's file; 16 bits take "
+              "less memory, and round small changes away",
+              trainedType);
+  bool unties = false;
+  line.toggle("--untie",
+              "with --format torch: merge the adapter of an output head that "
+              "is tied to a table, for a module that does not tie them",
+              unties);
   line.addConfigOption();
   if (std::optional<int> code = line.parse(words))
     return *code;
@@ -113,13 +126,17 @@ int runExport(const Words &words) {
   if (weights.empty() && run.empty())
     return line.usageError("which weights? give what --save wrote with "
                            "--weights");
-  bool renewsRun =
-      namesRun && output.empty() && weights.empty() && format == "onnx";
+  bool renewsRun = namesRun && output.empty() && weights.empty() &&
+                   format == "onnx" && trainedType.empty();
   if (output.empty() && !renewsRun)
     return line.usageError("where to? give the new model's name with -o");
   bool isTorch = format == "torch";
   if (!base.empty() && !isTorch)
     return line.usageError("--base belongs to --format torch");
+  if (unties && !isTorch)
+    return line.usageError("--untie belongs to --format torch");
+  if (!trainedType.empty() && format != "onnx" && format != "hf")
+    return line.usageError("--trained-type belongs to --format onnx and hf");
   if (shardBytes && format != "hf")
     return line.usageError("--shard-size belongs to --format hf");
   std::optional<launch::SavedWeights> chosen =
@@ -135,14 +152,18 @@ int runExport(const Words &words) {
   bool wasFound = std::exchange(weights, chosen->path) != chosen->path;
   nn::HubReport report;
   StringRef model = line.operands[0];
+  nn::TrainedType type = trainedType == "original" ? nn::TrainedType::original
+                                                   : nn::TrainedType::exact;
   auto write = [&] {
     if (format == "onnx")
-      return nn::exportTrained(context, model, weights, output, report);
+      return nn::exportTrained(context, model, weights, output, report, type);
     if (isTorch)
-      return nn::exportStateDict(context, model, weights, base, output, report);
+      return nn::exportStateDict(context, model, weights, base, output, unties,
+                                 report);
     nn::HubTargets targets;
     (format == "peft" ? targets.adapter : targets.model) = output;
     targets.shardBytes = shardBytes.value_or(targets.shardBytes);
+    targets.type = type;
     return nn::exportForHub(context, model, weights, targets, report);
   };
   if (failed(write()))

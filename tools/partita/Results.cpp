@@ -37,8 +37,7 @@ bool RunResults::write(mlir::MLIRContext &context,
   };
   auto callOld = [&](const std::string &path) {
     if (exists(path))
-      llvm::errs() << "partita: warning: '" << path
-                   << "' is not renewed, and may be from an earlier step\n";
+      say("old", path + " is not the result of this step");
   };
   if (weights.step)
     say("result", weights.describe() + ", from " + weights.path);

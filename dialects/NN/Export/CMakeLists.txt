@@ -8,6 +8,8 @@ partita_add_library(PartitaNNExport
   OpenAxes.cpp
   OutputStream.cpp
   PeftAdapter.cpp
+  TrainedImages.cpp
   TrainedModel.cpp
   TrainedSettings.cpp
+  WidenGraph.cpp
   LINK PartitaNNImport PartitaRuntimeIO)

@@ -9,6 +9,7 @@
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/OutputStream.h"
 #include "dialects/NN/Export/PeftAdapter.h"
+#include "dialects/NN/Export/TrainedImages.h"
 #include "dialects/NN/Export/TrainedSettings.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Import/Files/FourBitTensors.h"
@@ -176,14 +177,25 @@ bool hasCheckpointType(const onnx::TensorProto &tensor,
          files::path(extent->path).parent_path().extension() != ".decoded";
 }
 
-/// Gives the parameters the type of the source, and keeps one name of those
-/// that are tied, as `save_pretrained` does.
-void prepareWeights(StateEntries &state, const TrainedModel &model,
-                    const HubSource &source) {
+/// Gives the parameters the type of the source, as far as `type` allows, and
+/// keeps one name of those that are tied, as `save_pretrained` does. Returns
+/// true if loading the result in the source's type would round trained values.
+bool prepareWeights(StateEntries &state, const TrainedModel &model,
+                    const HubSource &source, TrainedType type) {
   mlir::Builder builder(model.file->getContext());
   mlir::Type common = source.type == "BF16"  ? builder.getBF16Type()
                       : source.type == "F16" ? builder.getF16Type()
                                              : builder.getF32Type();
+  bool needsFloat32 = false;
+  auto writeAs = [&](StateEntry &entry, mlir::Type own) {
+    if (type == TrainedType::original) {
+      entry.writtenAs = own;
+      return;
+    }
+    bool fits = entry.fits(own);
+    entry.writtenAs = fits ? own : builder.getF32Type();
+    needsFloat32 |= !fits || (own != common && !entry.fits(common));
+  };
   std::string head = model.untiedHead();
   for (const onnx::TensorProto &tensor :
        model.file->getModel().graph().initializer()) {
@@ -201,13 +213,14 @@ void prepareWeights(StateEntries &state, const TrainedModel &model,
       if (name != names.front() && !isUntied)
         state.erase(entry);
       else if (hasCheckpointType(tensor, model))
-        entry->second.writtenAs =
-            storedTypeOf(builder.getContext(), tensor.data_type());
+        writeAs(entry->second,
+                storedTypeOf(builder.getContext(), tensor.data_type()));
       else if (origin->isParameter &&
                isa<mlir::FloatType>(entry->second.type.getElementType()))
-        entry->second.writtenAs = common;
+        writeAs(entry->second, common);
     }
   }
+  return needsFloat32;
 }
 
 Error writeShards(const StateEntries &state, const TrainedModel &model,
@@ -240,24 +253,27 @@ Error writeShards(const StateEntries &state, const TrainedModel &model,
 }
 
 Error writeWholeModel(StateEntries state, const TrainedModel &model,
-                      const HubSource &source, int64_t shardBytes,
+                      const HubSource &source, const HubTargets &targets,
                       const StagedFolder &folder) {
+  int64_t shardBytes = targets.shardBytes;
+  // from_pretrained converts all tensors to the type of the configuration.
+  bool needsFloat32 = prepareWeights(state, model, source, targets.type);
   Json config;
   (void)parseJson(source.config, config);
   // timm reads one file, and has no type in its configuration.
   if (config.contains("architecture"))
     shardBytes = INT64_MAX;
   else
-    config["dtype"] = source.type == "BF16"  ? "bfloat16"
-                      : source.type == "F16" ? "float16"
-                                             : "float32";
+    config["dtype"] = needsFloat32            ? "float32"
+                      : source.type == "BF16" ? "bfloat16"
+                      : source.type == "F16"  ? "float16"
+                                              : "float32";
   if (!model.untiedHead().empty()) {
     config["tie_word_embeddings"] = false;
     if (memberOf(config, "text_config").is_object())
       config["text_config"]["tie_word_embeddings"] = false;
   }
   completeConfig(config, model);
-  prepareWeights(state, model, source);
   if (Error error = writeShards(state, model, shardBytes, folder))
     return error;
   return folder.writeText("config.json", dumpJson(config, 2) + "\n");
@@ -323,14 +339,16 @@ Error writeForHub(TrainedModel &model, const HubTargets &targets,
   if (source)
     if (Error error = folder.addCompanions(model, *source))
       return error;
+  if (source)
+    noteColourOrder(model, reporter);
   if (adapter) {
     report.replaced = static_cast<int64_t>(adapter->tensors.size());
     if (Error error = writeAdapter(*adapter, model, folder))
       return error;
   } else if (source) {
     noteMerge(model, reporter);
-    if (Error error = writeWholeModel(std::move(state), model, *source,
-                                      targets.shardBytes, folder))
+    if (Error error =
+            writeWholeModel(std::move(state), model, *source, targets, folder))
       return error;
   }
   report.written = path;

@@ -21,6 +21,8 @@ struct HubTargets {
   std::string model;
   /// A file of the whole model is larger only if one tensor is.
   int64_t shardBytes = 5'000'000'000;
+  /// This applies to the whole model. An adapter is always in f32.
+  TrainedType type = TrainedType::exact;
 };
 
 struct HubReport : ExportReport {

@@ -17,7 +17,9 @@
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/OpenAxes.h"
 #include "dialects/NN/Export/StateDict.h"
+#include "dialects/NN/Export/TrainedImages.h"
 #include "dialects/NN/Export/TrainedModel.h"
+#include "dialects/NN/Export/WidenGraph.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/Files/AbsentTensors.h"
@@ -50,11 +52,13 @@ void clearData(TensorProto &tensor) {
 
 class Exporter {
 public:
-  Exporter(const ModelFile &file, const TrainedModel &source,
+  Exporter(const ModelFile &file, const TrainedModel &source, TrainedType type,
            Reporter &reporter, ExportReport &report)
       : file(file), weights(*source.weights), adapters(source.adapters),
-        reporter(reporter), report(report), model(file.getModel()),
-        graph(*model.mutable_graph()) {}
+        type(type), reporter(reporter), report(report), model(file.getModel()),
+        graph(*model.mutable_graph()) {
+    recordImageOptions(model, source);
+  }
 
   void run(StringRef outPath);
 
@@ -63,9 +67,6 @@ private:
   void replaceInitializers();
   void replaceConstantNodes();
   void replaceCoefficients();
-  /// Adds what training has changed in `tensor`, and what its type loses of it.
-  void measureRounding(const TensorProto &tensor, StateEntry entry);
-  void reportRounding();
   void reportUnknown();
   void inferNodes(google::protobuf::RepeatedPtrField<NodeProto> &nodes,
                   int64_t opset);
@@ -77,14 +78,15 @@ private:
   void embed(TensorProto &tensor);
   TensorProto *addInitializer(StringRef name, const StoredTensor &stored,
                               int dataType);
-  /// Gives `tensor` trained values, in its own floating-point type. False if
-  /// the types do not convert.
-  bool setTrained(const std::string &name, const TensorProto &tensor,
+  /// Gives `tensor` trained values, in the floating-point type that `type` asks
+  /// for. False if the types do not convert.
+  bool setTrained(const std::string &name, TensorProto &tensor,
                   const StoredTensor &stored);
 
   const ModelFile &file;
   const SafetensorsFile &weights;
   const std::map<std::string, Adapter> &adapters;
+  const TrainedType type;
   Reporter &reporter;
   ExportReport &report;
   ModelProto model;
@@ -99,8 +101,8 @@ private:
   StringSet<> lost;
   /// Inputs of nodes that are gone.
   StringSet<> released;
-  /// Sums of squares over the tensors that are written in 16 bits.
-  double changed = 0, rounded = 0;
+  /// True if the graph's 16 bits would round trained values.
+  bool widens = false;
 };
 
 /// Returns the elements of `entry` as they are written, in f32.
@@ -116,36 +118,17 @@ std::vector<float> floatsWritten(const StateEntry &entry) {
   return values;
 }
 
-void Exporter::measureRounding(const TensorProto &tensor, StateEntry entry) {
-  // The first elements of each tensor tell enough.
-  constexpr int64_t kSample = 1 << 16;
-  std::vector<float> before = floatsOf(file, tensor, kSample);
-  std::string exact;
-  if (entry.adapter)
-    entry.bytes = exact = mergeAdapter(file.getContext(), *entry.adapter);
-  entry.adapter = nullptr;
-  entry.bytes = entry.bytes.take_front(before.size() * sizeof(float));
-  std::vector<float> written = floatsWritten(entry);
-  entry.writtenAs = {};
-  for (auto [start, end, kept] : zip(before, floatsWritten(entry), written))
-    if (std::isfinite(start)) {
-      changed += std::pow(end - start, 2);
-      rounded += std::pow(end - kept, 2);
-    }
+/// True if a node casts the value `name` to 16 bits, as under autocast.
+bool isCastToHalf(const GraphProto &graph, const std::string &name) {
+  return any_of(graph.node(), [&](const NodeProto &node) {
+    return node.op_type() == "Cast" && is_contained(node.input(), name) &&
+           any_of(node.attribute(), [](const AttributeProto &attribute) {
+             return attribute.name() == "to" && isHalfType(attribute.i());
+           });
+  });
 }
 
-void Exporter::reportRounding() {
-  constexpr double kTolerated = 0.1;
-  if (changed > 0 && std::sqrt(rounded / changed) > kTolerated)
-    mlir::emitWarning(reporter.getFileLoc())
-        << "the file stores its weights in 16 bits, and rounding to these "
-           "loses "
-        << std::lround(100 * std::sqrt(rounded / changed))
-        << " % of what training has changed; train longer or at a higher rate, "
-           "or train a float32 file";
-}
-
-bool Exporter::setTrained(const std::string &name, const TensorProto &tensor,
+bool Exporter::setTrained(const std::string &name, TensorProto &tensor,
                           const StoredTensor &stored) {
   mlir::Type to = storedTypeOf(file.getContext(), tensor.data_type());
   StateEntry entry{typeOf(file.getContext(), stored), stored.bytes,
@@ -158,8 +141,15 @@ bool Exporter::setTrained(const std::string &name, const TensorProto &tensor,
   if (from != to &&
       (!isa<mlir::FloatType>(from) || !isa_and_present<mlir::FloatType>(to)))
     return false;
-  if (from.isF32() && to.getIntOrFloatBitWidth() == 16)
-    measureRounding(tensor, entry);
+  if (type == TrainedType::exact && isHalfType(tensor.data_type()) &&
+      !entry.fits(to)) {
+    tensor.set_data_type(TensorProto::FLOAT);
+    entry.writtenAs = mlir::Float32Type::get(file.getContext());
+    widens = true;
+  }
+  widens = widens || (type == TrainedType::exact && from.isF32() &&
+                      !isHalfType(tensor.data_type()) &&
+                      isCastToHalf(graph, tensor.name()));
   trained[name] = {uint64_t(byteSize(entry.writtenType())),
                    [entry](raw_ostream &os) { entry.write(os); }};
   return true;
@@ -518,6 +508,9 @@ void Exporter::run(StringRef outPath) {
     embed(*sparse.mutable_indices());
   }
   collectPayloads();
+  if (widens && !reporter.failed())
+    if (Error error = widenGraph(model, file))
+      return reporter.error(toString(std::move(error)));
   Graph check(model, reporter);
   if (reporter.failed())
     return;
@@ -527,18 +520,23 @@ void Exporter::run(StringRef outPath) {
     return;
   }
   report.sideFile = *sideFile;
-  reportRounding();
+  if (widens)
+    reporter.finding(
+        "the file holds its trained weights in float32 and computes in that "
+        "type, with its inputs and outputs as they were; partita export "
+        "--trained-type original rounds them to 16 bits, which take less "
+        "memory");
   if (!file.quantization.empty())
     reporter.finding(file.quantization);
 }
 
 Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
-                Reporter &reporter, ExportReport &report) {
+                TrainedType type, Reporter &reporter, ExportReport &report) {
   if (std::string head = model.untiedHead(); !head.empty())
     return createStringError(
         quote(head) +
         " has an adapter that its tied table lacks, which the ONNX "
-        "graph cannot hold; use --format peft, hf or torch");
+        "graph cannot hold; use --format peft or hf");
   for (const onnx::TensorProto &tensor :
        model.file->getModel().graph().initializer())
     if (model.file->getHubExtent(tensor) && !model.weights->find(tensor.name()))
@@ -552,7 +550,7 @@ Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
     if (Error error = ModelFile::open(modelPath, reporter.getContext())
                           .moveInto(original))
       return error;
-  Exporter(original ? *original : *model.file, model, reporter, report)
+  Exporter(original ? *original : *model.file, model, type, reporter, report)
       .run(outPath);
   return Error::success();
 }
@@ -562,12 +560,13 @@ Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
 
 LogicalResult exportTrained(mlir::MLIRContext &context, StringRef modelPath,
                             StringRef weightsPath, StringRef outPath,
-                            ExportReport &report) {
+                            ExportReport &report, TrainedType type) {
   report = ExportReport();
   return importer::withTrainedModel(
       context, modelPath, weightsPath, report.findings,
       [&](auto &model, auto &reporter) {
-        return importer::writeOnnx(model, modelPath, outPath, reporter, report);
+        return importer::writeOnnx(model, modelPath, outPath, type, reporter,
+                                   report);
       });
 }
 

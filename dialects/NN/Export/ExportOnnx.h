@@ -22,6 +22,14 @@
 
 namespace partita::nn {
 
+/// The element type in which an export writes what training has changed.
+enum class TrainedType {
+  /// The type of the model's file if that holds the values exactly, else f32.
+  exact,
+  /// The type of the model's file. 16 bits round small changes away.
+  original
+};
+
 /// What an export did.
 struct ExportReport {
   /// Tensors that got trained values.
@@ -38,22 +46,24 @@ struct ExportReport {
 /// safetensors file `weightsPath` (or of parameters.safetensors in the folder
 /// `weightsPath`). The opset stays; BatchNormalization and Dropout nodes become
 /// those of inference; trained Constant and ConstantOfShape nodes become
-/// initializers. Tensors without trained values are copied. Files are written
+/// initializers. Tensors without trained values are copied. A 16-bit graph that
+/// gets weights in f32 computes in f32, between casts. Files are written
 /// beside and renamed; past 2 GB the weights go to `outPath`.data. Fails after
 /// diagnostics and leaves nothing then.
 llvm::LogicalResult exportTrained(mlir::MLIRContext &context,
                                   llvm::StringRef modelPath,
                                   llvm::StringRef weightsPath,
-                                  llvm::StringRef outPath,
-                                  ExportReport &report);
+                                  llvm::StringRef outPath, ExportReport &report,
+                                  TrainedType type = TrainedType::exact);
 
 /// Write the same weights as a PyTorch state dict in safetensors format.
 /// `basePath`, if not empty, is the state dict that the model was exported
-/// from, which supplies whatever the exporter left out.
+/// from, which supplies whatever the exporter left out. `unties` allows
+/// other values for an output head than for the table that it is tied to.
 llvm::LogicalResult
 exportStateDict(mlir::MLIRContext &context, llvm::StringRef modelPath,
                 llvm::StringRef weightsPath, llvm::StringRef basePath,
-                llvm::StringRef outPath, ExportReport &report);
+                llvm::StringRef outPath, bool unties, ExportReport &report);
 
 } // namespace partita::nn
 

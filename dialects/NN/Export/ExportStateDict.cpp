@@ -154,11 +154,11 @@ void StateDict::add(const onnx::TensorProto &tensor,
   if (!origin.rowsOf.empty()) {
     if (trained && base)
       mergeRows(origin.rowsOf, entry, *trained);
-    else if (trained)
-      mlir::emitWarning(reporter.getFileLoc())
-          << quote(origin.rowsOf)
-          << " was trained but is left out: the model holds only some of its "
-             "rows; pass the original state dict with --base to merge them";
+    else if (trained && asFloats(*trained) != asFloats(entry))
+      reporter.error(
+          "the model holds only some rows of " + quote(origin.rowsOf) +
+          ", which were trained; merge them into the original state dict with "
+          "--format torch --base FILE, or use --format onnx");
     return;
   }
   // A folded reshape does not tell the shape it started from.
@@ -246,6 +246,22 @@ void StateEntry::write(raw_ostream &os) const {
     os << convertFloats(elements, type.getElementType(), writtenAs);
 }
 
+bool StateEntry::fits(mlir::Type narrow) const {
+  mlir::Type own = type.getElementType();
+  if (adapter)
+    return narrow.getIntOrFloatBitWidth() >= 32;
+  if (fourBit || own == narrow ||
+      own.getIntOrFloatBitWidth() < narrow.getIntOrFloatBitWidth())
+    return true;
+  // A trained tensor usually fails in its first piece.
+  constexpr size_t kPiece = 1 << 20;
+  for (size_t at = 0; at < bytes.size(); at += kPiece)
+    if (StringRef piece = bytes.substr(at, kPiece);
+        convertFloats(convertFloats(piece, own, narrow), narrow, own) != piece)
+      return false;
+  return true;
+}
+
 Error writeStateDict(const StateEntries &entries, const TrainedModel &model,
                      StringRef path) {
   std::vector<StoredTensor> tensors;
@@ -277,7 +293,8 @@ Error writeStateDict(const StateEntries &entries, const TrainedModel &model,
 
 LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
                               StringRef weightsPath, StringRef basePath,
-                              StringRef outPath, ExportReport &report) {
+                              StringRef outPath, bool unties,
+                              ExportReport &report) {
   using namespace importer;
   report = ExportReport();
   std::unique_ptr<SafetensorsFile> base;
@@ -289,12 +306,15 @@ LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
         collectStateDict(model, base.get(), reporter, report);
     if (reporter.failed())
       return Error::success();
+    if (std::string head = model.untiedHead(); !head.empty() && !unties)
+      return createStringError(
+          quote(head) +
+          " has an adapter that its tied table lacks, so a module that ties "
+          "them cannot hold the result; use --format peft or hf, or pass "
+          "--untie "
+          "and load the state dict into a module with "
+          "tie_word_embeddings=False");
     noteMerge(model, reporter);
-    if (std::string head = model.untiedHead(); !head.empty())
-      mlir::emitWarning(reporter.getFileLoc())
-          << quote(head)
-          << " has an adapter that its tied table lacks; load the state dict "
-             "into a module that does not tie them (tie_word_embeddings=False)";
     return writeStateDict(entries, model, outPath);
   };
   return withTrainedModel(context, modelPath, weightsPath, report.findings,

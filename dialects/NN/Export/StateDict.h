@@ -30,6 +30,11 @@ struct StateEntry {
   /// Writes the elements as `writtenType`.
   void write(llvm::raw_ostream &os) const;
 
+  /// True if the floating-point type `narrow` loses nothing that was learnt.
+  /// The values of a 4-bit weight are those of its checkpoint, so they always
+  /// fit.
+  bool fits(mlir::Type narrow) const;
+
   mlir::RankedTensorType writtenType() const {
     return writtenAs ? mlir::RankedTensorType::get(type.getShape(), writtenAs)
                      : type;

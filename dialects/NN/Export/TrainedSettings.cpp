@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/TrainedSettings.h"
+#include "dialects/NN/Export/TrainedImages.h"
 #include "dialects/NN/Import/Restoration/TorchMetadata.h"
 #include "runtime/io/TrainingNotes.h"
 #include "llvm/ADT/StringExtras.h"
@@ -114,14 +115,20 @@ void addChatFiles(Files &files, const Json &chat, const HubSource &source) {
 }
 
 /// At the source's size, a model that was tuned at another one may be useless.
-void addImageProcessor(Files &files, const HubSource &source) {
+void addImageProcessor(Files &files, const TrainedModel &model,
+                       const HubSource &source) {
+  // timm has these settings in its config.json.
+  if (jsonOrNull(source.config).contains("architecture"))
+    return;
   constexpr char kName[] = "preprocessor_config.json";
   Json changes = jsonOrNull(source.imageProcessor),
        settings = readJson(source, kName);
-  if (!changes.is_object() || changes.empty() || !settings.is_object())
-    return;
-  settings.update(changes);
-  files[kName] = textOf(settings);
+  bool isResized =
+      changes.is_object() && !changes.empty() && settings.is_object();
+  if (isResized)
+    settings.update(changes);
+  if (adaptImageProcessor(settings, model) || isResized)
+    files[kName] = textOf(settings);
 }
 
 void nameClasses(Json &config, const Json &classes) {
@@ -162,6 +169,8 @@ Json classesOf(const TrainedModel &model) {
 void completeConfig(Json &config, const TrainedModel &model) {
   if (Json classes = classesOf(model); !classes.is_null())
     nameClasses(config, classes);
+  if (config.contains("architecture"))
+    adaptTimmConfig(config, model);
   addStopTokens(memberOf(config, "text_config").is_object() &&
                         !config.contains("eos_token_id")
                     ? config["text_config"]
@@ -176,7 +185,7 @@ Files settingsFilesOf(const TrainedModel &model, const HubSource &source) {
     files["classes.json"] = textOf(classes);
   if (Json chat = noteOf(model, kChatNote); chat.is_object())
     addChatFiles(files, chat, source);
-  addImageProcessor(files, source);
+  addImageProcessor(files, model, source);
   return files;
 }
 

@@ -20,7 +20,8 @@
 
 namespace partita::nn::importer {
 
-/// Writes the class names and the stop tokens into a model's config.json.
+/// Writes the class names, the stop tokens and timm's preprocessing into a
+/// model's config.json.
 void completeConfig(Json &config, const TrainedModel &model);
 
 /// Returns the files that replace or join those of the source, by their paths

@@ -1,0 +1,27 @@
+//===- PixelNotes.h - How a run has read its pictures -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// These are entries of the metadata of saved weights, as in TrainingNotes.h.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_IO_PIXELNOTES_H
+#define PARTITA_RUNTIME_IO_PIXELNOTES_H
+
+namespace partita {
+
+/// This has the options with which the run has replaced the model's own
+/// preprocessing, as in "--resize 256 --normalize 0.5/0.25 --bgr". --normalize
+/// always lists its means and deviations.
+inline constexpr char kImageOptionsNote[] = "image_options";
+/// This is "pictures" if the run divides only their bytes by 255. A checkpoint
+/// without it is of a release that has divided those of all features.
+inline constexpr char kScaledBytesNote[] = "scaled_bytes";
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_IO_PIXELNOTES_H
