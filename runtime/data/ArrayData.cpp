@@ -153,6 +153,22 @@ std::unique_ptr<SampleSource> ArrayData::openTokens() {
   return source;
 }
 
+/// True if an array has a label for each token, and ignores some at its start.
+static bool ignoresTokens(const ArrayView &array, const Input &labels,
+                          bool isFlat) {
+  constexpr std::int64_t kMostLabels = 1 << 20;
+  if (array.dims.empty() || isFloating(array.type) ||
+      sampleDims(array.dims) !=
+          (isFlat ? Dims() : sampleDims(labels.tensor.dims)))
+    return false;
+  std::vector<std::int64_t> values(
+      std::min(elementsOf(array.dims), kMostLabels));
+  values.resize(array.read(0, std::int64_t(values.size()), DType::i64,
+                           reinterpret_cast<std::byte *>(values.data())));
+  return labels.ignoreIndex.value_or(0) < 0 &&
+         std::count(values.begin(), values.end(), *labels.ignoreIndex) > 0;
+}
+
 /// Returns null if the data has no labels for the tokens, which then predict
 /// themselves.
 std::unique_ptr<SampleSource> ArrayData::openCausalLabels(const Input &labels) {
@@ -160,28 +176,20 @@ std::unique_ptr<SampleSource> ArrayData::openCausalLabels(const Input &labels) {
   bool isNamed = request.options.arrayNames.count(arrayNameOf(program, labels));
   if (shards.empty() && !isNamed) {
     for (const std::string &location : files.unnamed())
-      if (namesTargets(location.substr(location.find_last_of("/:") + 1)))
-        data.notes.push_back("'" + location +
-                             "' is not read; --array labels=NAME takes the "
-                             "labels from an array of another name");
+      if (namesTargets(location.substr(location.find_last_of("/:") + 1)) &&
+          ignoresTokens(files.peek(location).view, labels, windows.has_value()))
+        throw Error("'" + location +
+                    "' leaves tokens out of the loss, but would not be read; "
+                    "take it with --array labels=NAME, or move it away");
     return nullptr;
   }
   if (windows)
     typeRawTokens(shards, *tokens, request.options);
+  // One label for each sample is meant for a classifier.
   if (!isNamed && !windows && !shards[0].isRaw &&
-      shards[0].view.dims.size() == 1) {
-    data.notes.push_back(describeShards(shards) +
-                         " is not read, since it has one label per sample and "
-                         "a causal language model takes one per token");
+      shards[0].view.dims.size() == 1)
     return nullptr;
-  }
-  auto source = sourceOf(labels, shards);
-  if (!isTokenized(request, shards[0].name))
-    data.notes.push_back(describeShards(shards) +
-                         " holds the labels: each position predicts the next "
-                         "one's, unless that is " +
-                         std::to_string(labels.ignoreIndex.value_or(0)));
-  return source;
+  return sourceOf(labels, shards);
 }
 
 std::unique_ptr<SampleSource> ArrayData::openInput(const Input &input) {

@@ -7,7 +7,6 @@
 
 #include "data/ArrayFiles.h"
 
-#include "data/Description.h"
 #include "decode/NpzFile.h"
 #include "io/Safetensors.h"
 
@@ -213,6 +212,45 @@ NameList ArrayFiles::unnamed() const {
   return locations;
 }
 
+ArrayShard ArrayFiles::peek(const std::string &location) const {
+  return std::find_if(entries.begin(), entries.end(),
+                      [&](const FoundArray &entry) {
+                        return entry.location == location;
+                      })
+      ->open(0);
+}
+
+/// Refuses to leave out numbered files with samples of the same shape, unless
+/// several of them have as many as the files that are read, which then join
+/// them.
+void ArrayFiles::refuseHiddenShards(const FoundArrays &read,
+                                    const FoundArrays &hidden) {
+  FoundArrays numbered = keepIf(hidden, [](const FoundArray *entry) {
+    return std::any_of(entry->words.begin(), entry->words.end(), isNumeral);
+  });
+  if (numbered.empty())
+    return;
+  const Dims dims = read[0]->open(0).view.dims;
+  auto rowsOf = [&](const FoundArray *entry) -> std::int64_t {
+    Dims own = entry->open(0).view.dims;
+    return !own.empty() && own.size() == dims.size() &&
+                   sampleDims(own) == sampleDims(dims)
+               ? own[0]
+               : 0;
+  };
+  FoundArrays shards = keepIf(numbered, rowsOf);
+  std::int64_t surplus = 0;
+  for (const FoundArray *entry : shards)
+    surplus += rowsOf(entry);
+  for (const FoundArray *entry : read)
+    surplus -= rowsOf(entry);
+  if (!shards.empty() && (shards.size() == 1 || surplus != 0))
+    throw Error("'" + shards[0]->location + "' would not be read beside '" +
+                read[0]->location +
+                "'; if both are shards, give them names that differ only in a "
+                "number, and else move one away");
+}
+
 ArrayShards ArrayFiles::open(const std::string &name) {
   std::string plainPath = joinPath(request.path(), name + ".npy");
   FoundArrays plain, others;
@@ -221,10 +259,7 @@ ArrayShards ArrayFiles::open(const std::string &name) {
       (entry.location == plainPath ? plain : others).push_back(&entry);
   if (plain.empty())
     return openShards(others, subset);
-  if (!others.empty())
-    notes.push_back("'" + others[0]->location +
-                    "' is not read, since there is '" + plainPath +
-                    "'; if both are shards, number both");
+  refuseHiddenShards(plain, others);
   return openShards(plain, subset);
 }
 
@@ -277,9 +312,12 @@ ArrayShards ArrayFiles::openShards(FoundArrays shards,
   if (shards.empty())
     return {};
   // A directory's own files are listed before those below it, and hide them.
-  shards = keepIf(shards, [&](const FoundArray *entry) {
-    return shards[0]->depth > 0 || entry->depth == 0;
-  });
+  auto isRead = [depth = shards[0]->depth](const FoundArray *entry) {
+    return depth > 0 || entry->depth == 0;
+  };
+  FoundArrays hidden = keepIf(shards, std::not_fn(isRead));
+  shards = keepIf(shards, isRead);
+  refuseHiddenShards(shards, hidden);
   std::stable_sort(shards.begin(), shards.end(),
                    [](const FoundArray *a, const FoundArray *b) {
                      return precedesNaturally(a->words, b->words);
@@ -289,8 +327,6 @@ ArrayShards ArrayFiles::openShards(FoundArrays shards,
     notes.push_back("reading " + std::to_string(shards.size()) + " shards, '" +
                     shards[0]->location + "' to '" + shards.back()->location +
                     "'");
-  else if (!chosenSubset.empty() && !isTokenized(request, shards[0]->location))
-    notes.push_back("reading '" + shards[0]->location + "'");
   ArrayShards opened;
   std::int64_t unchecked = request.options.checkedBytes;
   for (const FoundArray *entry : shards) {

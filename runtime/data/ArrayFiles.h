@@ -36,6 +36,8 @@ public:
 
   /// What messages call the arrays that have none of the names.
   NameList unnamed() const;
+  /// Opens one of those, without checking it.
+  ArrayShard peek(const std::string &location) const;
 
 private:
   struct FoundArray {
@@ -58,6 +60,8 @@ private:
                const std::string &stem);
   void add(FoundArray entry, const NameList &parts, bool onlyLastNames);
   std::string subsetOf(const FoundArrays &among) const;
+  static void refuseHiddenShards(const FoundArrays &read,
+                                 const FoundArrays &hidden);
   void checkNumbering(const FoundArrays &shards);
   ArrayShards openShards(FoundArrays shards, const std::string &chosenSubset);
 

@@ -54,7 +54,7 @@ private:
         [&](const Shard &each) { return each.end <= element; });
   }
 
-  const InputReader reader;
+  InputReader reader;
   const std::int64_t sampleSize;
   const std::optional<WindowRange> windows;
   std::vector<Shard> shards;
@@ -64,6 +64,8 @@ private:
 void ArraySource::open(const ArrayShards &arrays, DataSet &data) {
   std::set<std::string> said;
   std::int64_t rowSize = windows ? 1 : sampleSize;
+  reader.detectMask(std::int64_t(arrays.size()),
+                    [&](std::int64_t i) { return arrays[i]; });
   for (const ArrayShard &array : arrays) {
     Shard &shard = shards.emplace_back(Shard{{array}});
     for (const std::string &remark : reader.fit(shard))
@@ -74,8 +76,6 @@ void ArraySource::open(const ArrayShards &arrays, DataSet &data) {
     rows += shard.view.dims[0];
     shard.end = rows * rowSize;
   }
-  if (!shards.empty())
-    warnOfScaledMask(shards.front(), data);
 }
 
 void ArraySource::read(const std::vector<std::int64_t> &ids, const Tile &tile,

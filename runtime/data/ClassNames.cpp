@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Programs link no Unicode tables, so a letter with combining marks matches any
-// one character outside ASCII. The result is good for a note, not for merging.
+// one character outside ASCII. The result is good for asking, not for merging.
 //
 //===----------------------------------------------------------------------===//
 
@@ -72,6 +72,9 @@ NameList partita::findTwoSpellings(const NameList &names) {
   std::map<std::string, Graphemes> decomposed, composed;
   for (const std::string &name : names) {
     std::string plain = plainClassName(name);
+    // The letters and signs of a script are classes of their own.
+    if (plain.size() < 2 || graphemesOf(name).size() < 2)
+      continue;
     if (auto [first, isNew] = seen.emplace(plain, name); !isNew)
       return {first->second, name};
     Graphemes graphemes = graphemesOf(plain);

@@ -74,12 +74,8 @@ ClassNumbering::ClassNumbering(const DataRequest &request, const Input &labels,
     known = namesInNote(settingOf(program, kClassNamesSetting));
   // A list that lacks a class for the background would shift all others.
   if (auto count = std::int64_t(known.size());
-      limit > 0 && count > 0 && (isTrained ? count > limit : count != limit)) {
-    warnings.push_back("the model has " + std::to_string(count) +
-                       " names for " + std::to_string(limit) +
-                       " classes, so they are not used");
+      limit > 0 && count > 0 && (isTrained ? count > limit : count != limit))
     known.clear();
-  }
   setNames(known);
   bool expectsNewClasses =
       !isTrained && !settingOf(program, "--num-labels").empty();
@@ -91,13 +87,8 @@ ClassNumbering::ClassNumbering(const DataRequest &request, const Input &labels,
         std::all_of(folders.begin(), folders.end(), numberOfClass);
     if (losesMeaning && limit > 0 && !expectsNewClasses &&
         !request.options.sortsClasses)
-      warnings.push_back(found + ", which replace the model's (" +
-                         (known.empty() ? "0 to " + std::to_string(limit - 1)
-                                        : quoteNames(known)) +
-                         ") in this order; --num-labels " +
-                         std::to_string(folders.size()) +
-                         " says that they are new, and directories named by "
-                         "the model's numbers keep its classes");
+      replaced = known.empty() ? "0 to " + std::to_string(limit - 1)
+                               : quoteNames(known);
     known = folders;
   }
   // A class without a name is called as in transformers.
@@ -202,9 +193,10 @@ void ClassNumbering::explain(DataSet &data) const {
                         ? "they keep the numbers of the earlier training"
                         : "they are numbered as the model names them";
   data.notes.push_back(describe() + "; " + how);
+  if (!replaced.empty())
+    data.notes.back() += ", and replace the model's (" + replaced + ")";
   if (dependsOnMissingClasses())
     data.notes.back() += "; a new last layer by --num-labels " +
                          std::to_string(folders.size()) +
                          " usually learns new classes faster";
-  data.warnings.insert(data.warnings.end(), warnings.begin(), warnings.end());
 }

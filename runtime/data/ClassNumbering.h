@@ -33,7 +33,7 @@ public:
   bool dependsOnMissingClasses() const;
   /// Says which classes the tree has, and if the model has more.
   std::string describe() const;
-  /// Adds the notes and warnings that say which rule was chosen.
+  /// Adds a note that says which rule was chosen.
   void explain(DataSet &data) const;
 
 private:
@@ -52,7 +52,9 @@ private:
   Rule rule = Rule::order;
   /// True if the names are those of an earlier training.
   bool isTrained = false;
-  NameList classes, warnings;
+  /// The model's classes, if those of the tree take their place.
+  std::string replaced;
+  NameList classes;
   std::multimap<std::string, std::int64_t> bySpelling;
 };
 

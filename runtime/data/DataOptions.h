@@ -65,6 +65,9 @@ struct DataOptions {
   bool sortsClasses = false;
   /// The kClassesNote of the weights that the run starts or resumes from.
   std::string trainedClasses;
+  /// True if the run resumes one that has divided uint8 by 255 for all
+  /// features, whether or not they are pictures.
+  bool scalesAllBytes = false;
 
   ImageOptions images;
   /// Threads of each rank that decode images; 0: by the number of cores.

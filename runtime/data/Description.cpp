@@ -45,11 +45,6 @@ static bool readSmallJson(const std::string &path, Json &json) {
   return !parseJson(MappedFile(path).text(), json, limits);
 }
 
-bool partita::isTokenized(const DataRequest &request,
-                          const std::string &arrayFile) {
-  return !findBeside(request, arrayFile, "tokenized.json").empty();
-}
-
 void partita::checkTokenizer(const DataRequest &request,
                              const std::string &arrayFile) {
   std::string path = findBeside(request, arrayFile, "tokenized.json");
@@ -73,12 +68,17 @@ void partita::readDescription(const DataRequest &request,
     if (path.empty())
       return;
     Json json;
-    if (!readSmallJson(path, json) || !fits(json))
-      data.notes.push_back("'" + path +
-                           "' is not read, since it is not in the form that "
-                           "partita-torch tokenize writes");
-    else if (!json.empty())
-      data.description[key] = dumpJson(json);
+    if (readSmallJson(path, json) && fits(json)) {
+      if (!json.empty())
+        data.description[key] = dumpJson(json);
+    } else if (std::filesystem::exists(
+                   std::filesystem::path(path).replace_filename(
+                       "tokenized.json"))) {
+      // In any other folder, the file may be the user's own.
+      throw Error("'" + path +
+                  "' is damaged, and the trained model needs its settings; run "
+                  "partita-torch tokenize again, or remove the file");
+    }
   };
   read(kClassesNote, "classes.json", isListOfNames);
   read(kChatNote, "chat.json", describesChats);

@@ -12,10 +12,6 @@
 
 namespace partita {
 
-/// True if partita-torch tokenize has written the array. Nothing is then
-/// guessed about it, so the user needs no note on how it is read.
-bool isTokenized(const DataRequest &request, const std::string &arrayFile);
-
 /// Fills `data.description` from the files that `partita-torch tokenize` writes
 /// beside the arrays, one of which is `arrayFile`.
 void readDescription(const DataRequest &request, const std::string &arrayFile,

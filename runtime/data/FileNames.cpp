@@ -48,6 +48,33 @@ bool partita::isImageName(const std::string &file) {
   return isOneOf(suffixOf(file), {".jpg", ".jpeg", ".jpe", ".jfif", ".png"});
 }
 
+bool partita::isOtherPictureName(const std::string &file) {
+  return isOneOf(suffixOf(file),
+                 {".avif", ".bmp", ".gif", ".heic", ".heif", ".jp2", ".jxl",
+                  ".pbm", ".pgm", ".pnm", ".ppm", ".tif", ".tiff", ".webp"});
+}
+
+void partita::refuseOtherPictures(const std::string &folder,
+                                  const NameList &files) {
+  if (std::none_of(files.begin(), files.end(), isOtherPictureName))
+    return;
+  auto stemOf = [](const std::string &file) {
+    return file.substr(0, file.rfind('.'));
+  };
+  std::set<std::string> converted;
+  for (const std::string &file : files)
+    if (isImageName(file))
+      converted.insert(stemOf(file));
+  for (const std::string &file : files)
+    if (isOtherPictureName(file) && converted.count(stemOf(file)) == 0)
+      throw Error("cannot decode '" +
+                  (std::filesystem::path(folder) / file).string() +
+                  "', which is neither JPEG nor PNG; convert such pictures, as "
+                  "ImageMagick's mogrify -format png does, read them in a "
+                  "Dataset, with "
+                  "--data FILE.py:NAME, or move them away");
+}
+
 NameList partita::wordsOfName(const std::string &name) {
   enum Kind { separator, digit, letter } before = separator;
   NameList words;

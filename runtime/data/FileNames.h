@@ -32,6 +32,13 @@ std::string suffixOf(const std::string &path);
 /// Whether a file's name is that of a JPEG or PNG file.
 bool isImageName(const std::string &file);
 
+/// Whether a file's name is that of a picture in another format.
+bool isOtherPictureName(const std::string &file);
+
+/// Throws `Error` if one of the `files` of `folder` is a picture in another
+/// format, unless a JPEG or PNG file of the same stem stands for it.
+void refuseOtherPictures(const std::string &folder, const NameList &files);
+
 /// The runs of letters, in lower case, and of digits, without leading zeros.
 NameList wordsOfName(const std::string &name);
 

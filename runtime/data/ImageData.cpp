@@ -52,7 +52,8 @@ std::optional<ImageFolder> trainingTreeOf(const DataRequest &request) {
   if (request.isHeldOut())
     for (const std::string &path : {request.options.path, request.path()})
       if (isFolder(path))
-        if (ImageFolder tree(path, /*isHeldOut=*/false);
+        if (ImageFolder tree(path, /*isHeldOut=*/false,
+                             request.options.sortsClasses);
             !tree.classes().empty())
           return tree;
   return std::nullopt;
@@ -110,17 +111,18 @@ void checkImages(const ImageFolder &folder, std::int64_t budget) {
   constexpr std::int64_t kPage = 4096;
   for (std::int64_t i = 0; i < std::min(folder.size(), budget / kPage); ++i)
     checkImageSignature(folder.pathOf(i));
-  for (std::int64_t i = 0; i < folder.size() && budget > 0; ++i)
-    budget -=
-        kPage + std::int64_t(readImage(folder.pathOf(i), 3).pixels.size());
+  for (std::int64_t i = 0; i < folder.size() && budget > 0; ++i) {
+    Image image = readImage(folder.pathOf(i), 3);
+    budget -= kPage + image.height * image.width * image.channels;
+  }
 }
 
 } // namespace
 
 bool partita::openImages(const DataRequest &request, DataSet &data) {
   const Program &program = request.program;
-  auto folder =
-      std::make_shared<const ImageFolder>(request.path(), request.isHeldOut());
+  auto folder = std::make_shared<const ImageFolder>(
+      request.path(), request.isHeldOut(), request.options.sortsClasses);
   if (folder->size() == 0)
     return false;
   data.samples = folder->size();
@@ -143,8 +145,11 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
                           });
       data.pixels = {images.pixels.mean, images.pixels.deviation};
       data.fileSources.push_back(data.sources[i].get());
-      data.notes.push_back(data.name + " has " + std::to_string(data.samples) +
-                           " images" + describePixels(program, input, images));
+      data.notes.push_back(
+          data.name + " has " + std::to_string(data.samples) + " images" +
+          (isFloating(tensor.type)
+               ? ", whose pixels are scaled to the range from 0 to 1"
+               : ""));
     } else if (takesClass(program, input)) {
       std::vector<std::int64_t> numbers =
           numberClasses(request, input, *folder, data);

@@ -14,10 +14,16 @@
 
 using namespace partita;
 
+static bool listsPictures(const FolderListing &listing) {
+  return std::any_of(listing.files.begin(), listing.files.end(),
+                     [](const std::string &file) {
+                       return isImageName(file) || isOtherPictureName(file);
+                     });
+}
+
 static bool holdsOnlyClasses(const std::string &path) {
   FolderListing listing(path);
-  return listing.folders.size() > 1 &&
-         std::none_of(listing.files.begin(), listing.files.end(), isImageName);
+  return listing.folders.size() > 1 && !listsPictures(listing);
 }
 
 /// Links may form a circle, so directories are searched only this deep.
@@ -25,7 +31,7 @@ constexpr int kDeepestImageFolder = 16;
 
 static bool holdsImages(const std::string &path, int depth = 1) {
   FolderListing listing(path);
-  return std::any_of(listing.files.begin(), listing.files.end(), isImageName) ||
+  return listsPictures(listing) ||
          (depth < kDeepestImageFolder &&
           std::any_of(
               listing.folders.begin(), listing.folders.end(),
@@ -49,7 +55,7 @@ static bool shareClasses(const std::string &path, const NameList &folders) {
 /// classes. Beside other directories of images they are subsets only if they
 /// have classes in common.
 static std::string subsetFolderOf(const std::string &path, bool isHeldOut,
-                                  NameList &notes) {
+                                  bool trustsClasses) {
   NameList named, others;
   std::set<std::string> subsets;
   for (const std::string &folder : FolderListing(path).folders) {
@@ -67,11 +73,12 @@ static std::string subsetFolderOf(const std::string &path, bool isHeldOut,
                others.end());
   if (!others.empty() && !shareClasses(path, named)) {
     for (const std::string &folder : named)
-      if (holdsOnlyClasses(joinPath(path, folder)))
-        notes.push_back("'" + joinPath(path, folder) +
-                        "' is read as one class beside " + quoteNames(others) +
-                        "; if its directories are the classes, name it as the "
-                        "data");
+      if (!trustsClasses && holdsOnlyClasses(joinPath(path, folder)))
+        throw Error(
+            "'" + joinPath(path, folder) +
+            "' may be a subset, or one class beside " + quoteNames(others) +
+            "; if its directories are the classes, name it as the data, "
+            "and else pass --class-order sorted");
     return path;
   }
   std::string chosen = chooseSubset(subsets, isHeldOut, path);
@@ -80,17 +87,19 @@ static std::string subsetFolderOf(const std::string &path, bool isHeldOut,
     if (lowerCase(folder) != chosen ||
         (subsets.size() == 1 && !holdsOnlyClasses(subset)))
       continue;
-    if (!others.empty())
-      notes.push_back(
-          "'" + subset + "' is read as a subset, so the images in " +
-          quoteNames(others) + " are left out; if it is a class, rename it");
+    if (!others.empty() && !isHeldOut)
+      throw Error("'" + subset + "' is a subset, so the images in " +
+                  quoteNames(others) +
+                  " would be left out; move them into it, or name it as the "
+                  "data to train on it alone");
     return subset;
   }
   return path;
 }
 
-ImageFolder::ImageFolder(const std::string &path, bool isHeldOut)
-    : top(subsetFolderOf(path, isHeldOut, choices)) {
+ImageFolder::ImageFolder(const std::string &path, bool isHeldOut,
+                         bool trustsClasses)
+    : top(subsetFolderOf(path, isHeldOut, trustsClasses)) {
   FolderListing listing(top);
   for (const std::string &folder : listing.folders) {
     addTree(folder, 1);
@@ -103,6 +112,11 @@ ImageFolder::ImageFolder(const std::string &path, bool isHeldOut)
     for (const std::string &file : listing.files)
       skip(file);
   }
+  if (NameList twins = findTwoSpellings(classNames);
+      !twins.empty() && !trustsClasses)
+    throw Error("'" + top + "' has the classes " + quoteNames(twins) +
+                ", which are two spellings of one name; merge the directories, "
+                "or keep them apart with --class-order sorted");
 }
 
 void ImageFolder::skip(const std::string &file) {
@@ -111,6 +125,7 @@ void ImageFolder::skip(const std::string &file) {
 }
 
 void ImageFolder::addFiles(const std::string &folder, const NameList &files) {
+  refuseOtherPictures(joinPath(top, folder), files);
   for (const std::string &file : files) {
     if (!isImageName(file)) {
       skip(joinPath(folder, file));
@@ -143,11 +158,7 @@ std::size_t ImageFolder::classOf(std::int64_t sample) const {
 }
 
 NameList ImageFolder::notes() const {
-  NameList notes = choices, empty;
-  if (NameList twins = findTwoSpellings(classNames); !twins.empty())
-    notes.push_back("'" + top + "' has the classes " + quoteNames(twins) +
-                    ", which look like two spellings of one; if they are, "
-                    "merge the directories");
+  NameList notes, empty;
   if (skipped > 0)
     notes.push_back("skipped " + std::to_string(skipped) +
                     (skipped == 1 ? " file" : " files") +

@@ -23,7 +23,9 @@ class ImageFolder {
 public:
   /// Lists `path` or, if it has a directory per subset, one of these; see
   /// chooseSubset. Images beside the classes count only if these have none.
-  ImageFolder(const std::string &path, bool isHeldOut);
+  /// With `trustsClasses`, directories that look like mistakes are classes as
+  /// they stand. Throws `Error` if pictures would be left out.
+  ImageFolder(const std::string &path, bool isHeldOut, bool trustsClasses);
 
   const std::string &root() const { return top; }
   /// Empty if the images are in the root itself.
@@ -32,7 +34,7 @@ public:
   std::string pathOf(std::int64_t sample) const;
   std::size_t classOf(std::int64_t sample) const;
 
-  /// Says what was left out, and which classes are empty or spelled alike.
+  /// Says what was left out, and which classes are empty.
   NameList notes() const;
 
 private:
@@ -40,8 +42,6 @@ private:
   void addTree(const std::string &folder, int depth);
   void skip(const std::string &file);
 
-  /// Notes on which directories were taken for subsets.
-  NameList choices;
   std::string top;
   NameList classNames;
   /// The sample after the last of each class.

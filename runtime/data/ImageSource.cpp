@@ -81,17 +81,26 @@ private:
   void make(std::int64_t id, std::vector<float> &sample) const {
     std::string path = pathOf(id % count);
     Image image = readImage(path, levels.size());
+    if (image.isDeep() && type == DType::u8)
+      throw Error("'" + path +
+                  "' has 16 bits, and the model takes uint8; save it with 8 "
+                  "bits, or export the model with a floating-point input");
     if (leader)
       checkExtents(leader->get(), id, {image.height, image.width},
                    "'" + path + "'");
     image = transformImage(image, {dims[isPlanar], dims[isPlanar + 1]},
                            augmentation, id);
     std::int64_t pixels = image.height * image.width;
+    const PixelFormat &format = augmentation.options.pixels;
+    const bool isDeep = image.isDeep();
     for (std::int64_t c = 0; c < image.channels; ++c)
       for (std::int64_t i = 0; i < pixels; ++i) {
         std::int64_t interleaved = i * image.channels + c;
         sample[isPlanar ? c * pixels + i : interleaved] =
-            levels[c][image.pixels[interleaved]];
+            isDeep ? (float(image.deepPixels[interleaved]) / UINT16_MAX -
+                      format.meanOf(c)) /
+                         format.deviationOf(c)
+                   : levels[c][image.pixels[interleaved]];
       }
   }
 
@@ -116,14 +125,4 @@ partita::makeImageSource(const DataRequest &request, const Input &input,
                          std::int64_t count, PathOfSample pathOf) {
   return std::make_unique<ImageSource>(
       request, input, data, std::move(augmentation), count, std::move(pathOf));
-}
-
-std::string partita::describePixels(const Program &program, const Input &input,
-                                    const ImageOptions &images) {
-  if (!isFloating(input.tensor.type))
-    return "";
-  std::string text = ", whose pixels are divided by 255";
-  if (images.pixels.mean.empty() && !isTarget(program, input))
-    text += "; a pretrained model may also need --normalize";
-  return text;
 }

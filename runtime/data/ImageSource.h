@@ -21,10 +21,6 @@ makeImageSource(const DataRequest &request, const Input &input,
                 const DataSet &data, Augmentation augmentation,
                 std::int64_t count, PathOfSample pathOf);
 
-/// Returns what a note on images adds about the values that `input` gets.
-std::string describePixels(const Program &program, const Input &input,
-                           const ImageOptions &images);
-
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_DATA_IMAGESOURCE_H

@@ -14,6 +14,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <limits>
 
 using namespace partita;
 
@@ -67,47 +68,55 @@ std::vector<Taps> filterOf(const AxisGeometry &axis,
   return filter;
 }
 
-std::uint8_t levelOf(std::int32_t sum) {
-  return std::clamp((sum + (1 << (kWeightBits - 1))) >> kWeightBits, 0, 255);
+/// This holds a sum of weighted levels.
+template <typename Level>
+using SumOfLevels =
+    std::conditional_t<sizeof(Level) == 1, std::int32_t, std::int64_t>;
+
+template <typename Level> Level levelOf(SumOfLevels<Level> sum) {
+  return std::clamp<SumOfLevels<Level>>((sum + (1 << (kWeightBits - 1))) >>
+                                            kWeightBits,
+                                        0, std::numeric_limits<Level>::max());
 }
 
-template <int Channels>
-std::vector<std::uint8_t> filterRow(const std::uint8_t *row,
-                                    const std::vector<Taps> &filter) {
-  std::vector<std::uint8_t> result(filter.size() * Channels);
-  std::uint8_t *out = result.data();
+template <typename Level, int Channels>
+std::vector<Level> filterRow(const Level *row,
+                             const std::vector<Taps> &filter) {
+  std::vector<Level> result(filter.size() * Channels);
+  Level *out = result.data();
   for (const Taps &taps : filter) {
-    std::int32_t sums[Channels] = {};
-    const std::uint8_t *in = row + taps.first * Channels;
-    for (std::int32_t weight : taps.weights)
-      for (std::int32_t &sum : sums)
+    SumOfLevels<Level> sums[Channels] = {};
+    const Level *in = row + taps.first * Channels;
+    for (SumOfLevels<Level> weight : taps.weights)
+      for (auto &sum : sums)
         sum += weight * *in++;
-    out = std::transform(sums, sums + Channels, out, levelOf);
+    out = std::transform(sums, sums + Channels, out, levelOf<Level>);
   }
   return result;
 }
 
-Image resample(const Image &image, const std::vector<Taps> &vertical,
-               const std::vector<Taps> &horizontal) {
-  Image result{std::int64_t(vertical.size()), std::int64_t(horizontal.size()),
-               image.channels};
-  std::vector<std::int32_t> sums(result.width * result.channels);
-  result.pixels.resize(result.height * sums.size());
-  auto out = result.pixels.begin();
-  auto filter = image.channels == 1 ? filterRow<1> : filterRow<3>;
-  std::vector<std::vector<std::uint8_t>> rows(image.height);
+/// `pixels` are those of `image`.
+template <typename Level>
+std::vector<Level> resample(const Image &image,
+                            const std::vector<Level> &pixels,
+                            const std::vector<Taps> &vertical,
+                            const std::vector<Taps> &horizontal) {
+  std::vector<SumOfLevels<Level>> sums(horizontal.size() * image.channels);
+  std::vector<Level> result(vertical.size() * sums.size());
+  auto out = result.begin();
+  auto filter = image.channels == 1 ? filterRow<Level, 1> : filterRow<Level, 3>;
+  std::vector<std::vector<Level>> rows(image.height);
   for (const Taps &taps : vertical) {
     std::fill(sums.begin(), sums.end(), 0);
     std::int64_t y = taps.first;
-    for (std::int32_t weight : taps.weights) {
+    for (SumOfLevels<Level> weight : taps.weights) {
       if (rows[y].empty())
-        rows[y] =
-            filter(&image.pixels[y * image.width * image.channels], horizontal);
-      const std::uint8_t *in = rows[y++].data();
-      for (std::int32_t &sum : sums)
+        rows[y] = filter(&pixels[y * image.width * image.channels], horizontal);
+      const Level *in = rows[y++].data();
+      for (auto &sum : sums)
         sum += weight * *in++;
     }
-    out = std::transform(sums.begin(), sums.end(), out, levelOf);
+    out = std::transform(sums.begin(), sums.end(), out, levelOf<Level>);
   }
   return result;
 }
@@ -119,6 +128,12 @@ Image partita::transformImage(const Image &image, const Dims &size,
                               std::int64_t id) {
   std::vector<AxisGeometry> axes =
       augmentation.choose({image.height, image.width}, size, id);
-  return resample(image, filterOf(axes[0], augmentation.options),
-                  filterOf(axes[1], augmentation.options));
+  std::vector<Taps> vertical = filterOf(axes[0], augmentation.options),
+                    horizontal = filterOf(axes[1], augmentation.options);
+  Image result{size[0], size[1], image.channels};
+  if (image.isDeep())
+    result.deepPixels = resample(image, image.deepPixels, vertical, horizontal);
+  else
+    result.pixels = resample(image, image.pixels, vertical, horizontal);
+  return result;
 }

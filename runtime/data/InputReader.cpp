@@ -39,17 +39,6 @@ template <typename T> void divideBy255(std::byte *bytes, std::int64_t count) {
     values[i] /= 255;
 }
 
-/// True if an array of uint8 begins with nothing but zeros and some ones.
-bool looksLikeMask(const ArrayView &array) {
-  constexpr std::size_t kMostBytes = 64 << 20;
-  if (array.type != DType::u8)
-    return false;
-  const std::byte *end = array.data + std::min(array.bytes, kMostBytes);
-  return std::all_of(array.data, end,
-                     [](std::byte each) { return each <= std::byte{1}; }) &&
-         std::find(array.data, end, std::byte{1}) != end;
-}
-
 /// Copies the elements `columns` of `span`, which begins at element `first`.
 template <std::size_t kWidth>
 void gatherColumns(const std::byte *span, std::int64_t first,
@@ -64,10 +53,14 @@ void gatherColumns(const std::byte *span, std::int64_t first,
 
 } // namespace
 
-bool partita::scalesBytes(const Program &program, const Input &input) {
+bool partita::takesFeatures(const Program &program, const Input &input) {
   const Tensor &tensor = input.tensor;
   return (tensor.type == DType::f32 || tensor.type == DType::f64) &&
          !isTarget(program, input) && tensor.name != kAttentionMask;
+}
+
+bool partita::scalesBytes(const Program &program, const Input &input) {
+  return takesFeatures(program, input) && takesPictures(input.tensor);
 }
 
 const std::unique_ptr<SampleSource> *partita::leaderOf(const Program &program,
@@ -87,11 +80,37 @@ InputReader::InputReader(const DataRequest &request, const Input &input,
       axes(augmentation.isActive() ? spatial : SpatialAxes()),
       leader(leaderOf(request.program, input, data)), isFlat(isFlat),
       holdsTargets(isTarget(request.program, input)),
-      takesPixels(scalesBytes(request.program, input)),
+      scalesAllBytes(request.options.scalesAllBytes),
+      takesPixels(scalesAllBytes ? takesFeatures(request.program, input)
+                                 : scalesBytes(request.program, input)),
       // A prediction may be NaN; a loss may not.
       checksFinite(request.withLabels && !request.options.allowsNonFinite),
       padding(sizeOf(type)) {
   viewOf(Dims{input.ignoreIndex.value_or(0)}).read(0, 1, type, padding.data());
+}
+
+void InputReader::detectMask(
+    std::int64_t count,
+    const std::function<ArrayShard(std::int64_t)> &arrayAt) {
+  constexpr std::int64_t kMostArrays = 64;
+  constexpr std::size_t kMostBytes = 64 << 20;
+  if (!takesPixels || scalesAllBytes)
+    return;
+  const std::int64_t looks = std::min(count, kMostArrays);
+  bool hasOnes = false;
+  for (std::int64_t i = 0; i < looks; ++i) {
+    const ArrayShard array = arrayAt(i * count / looks);
+    if (array.view.type != DType::u8)
+      return;
+    const std::byte *begin = array.view.data,
+                    *end = begin + std::min(array.view.bytes,
+                                            kMostBytes / std::size_t(looks));
+    if (std::any_of(begin, end,
+                    [](std::byte each) { return each > std::byte{1}; }))
+      return;
+    hasOnes = hasOnes || std::find(begin, end, std::byte{1}) != end;
+  }
+  takesPixels = !hasOnes;
 }
 
 //===----------------------------------------------------------------------===//
@@ -421,12 +440,4 @@ void partita::checkSamples(const SampleSource &source, const Tensor &tensor,
     std::iota(ids.begin(), ids.end(), first);
     source.read(ids, all, values.data());
   }
-}
-
-void partita::warnOfScaledMask(const StoredSamples &stored, DataSet &data) {
-  if (stored.isScaled && looksLikeMask(stored.view))
-    data.warnings.push_back(
-        "'" + stored.name +
-        "' holds only 0 and 1 as uint8, which is divided by 255 as pixels "
-        "are; save a mask as bool or float32");
 }

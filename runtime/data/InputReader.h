@@ -31,6 +31,10 @@ struct StoredSamples : ArrayShard {
   bool isOneHot = false, isScaled = false;
 };
 
+/// Whether an input takes floating-point features, rather than targets or an
+/// attention mask.
+bool takesFeatures(const Program &program, const Input &input);
+
 /// Whether uint8 is taken for pixels and divided by 255.
 bool scalesBytes(const Program &program, const Input &input);
 
@@ -46,6 +50,12 @@ public:
   InputReader(const DataRequest &request, const Input &input,
               const DataSet &data, Augmentation augmentation = {},
               bool isFlat = false);
+
+  /// Looks at some of an input's `count` arrays, before any is fitted. Bytes
+  /// that are only 0 and 1 are a mask, whatever their shape, and are not
+  /// scaled.
+  void detectMask(std::int64_t count,
+                  const std::function<ArrayShard(std::int64_t)> &arrayAt);
 
   /// Returns true if `fit` accepts the shape of an array.
   bool fits(const ArrayView &array) const;
@@ -96,7 +106,9 @@ private:
   /// These are the spatial axes if anything is done to them.
   const SpatialAxes axes;
   const std::unique_ptr<SampleSource> *const leader;
-  const bool isFlat, holdsTargets, takesPixels, checksFinite;
+  const bool isFlat, holdsTargets, scalesAllBytes;
+  bool takesPixels;
+  const bool checksFinite;
   /// Padding has this one element: an ignored label, or else 0.
   std::vector<std::byte> padding;
 };
@@ -104,9 +116,6 @@ private:
 /// Reads the first `count` samples, for the errors that this throws.
 void checkSamples(const SampleSource &source, const Tensor &tensor,
                   std::int64_t count);
-
-/// Warns if an array that is divided by 255 has nothing but zeros and ones.
-void warnOfScaledMask(const StoredSamples &stored, DataSet &data);
 
 } // namespace partita
 

@@ -214,8 +214,4 @@ void partita::applyMasking(const DataRequest &request, const Masking &masking,
   sourceOf(masking.labels) = std::make_unique<MaskedSource>(
       masker, &MaskedSample::labels, masking.labels->tensor.type);
   data.arrays.push_back({openRawFile(masking.path)});
-  data.notes.push_back("'" + masking.path + "' masks " +
-                       formatValue(100 * masking.probability, Unit::percent) +
-                       " of the tokens, which are the labels; training draws "
-                       "new masks in every epoch");
 }

@@ -17,6 +17,7 @@
 #include "data/Tokens.h"
 #include "data/ValidationSplit.h"
 #include "io/File.h"
+#include "io/PixelNotes.h"
 
 using namespace partita;
 
@@ -71,6 +72,7 @@ static DataSet openSamples(const DataRequest &request,
   checkGeometry(request);
   openFiles(request, data);
   applyPixelOptions(request, data);
+  describeImageOptions(request, data);
   if (const Input *labels = ignorableLabels(request.program))
     data.labelsVary =
         !spatialAxesOf(request.program, *labels).size.empty() &&
@@ -84,6 +86,8 @@ DataSet partita::openData(const DataRequest &request,
   DataSet data = openSamples(request, server);
   splitOff(request, data);
   addReference(request.program, data);
+  if (!request.options.scalesAllBytes)
+    data.description[kScaledBytesNote] = "pictures";
   return data;
 }
 

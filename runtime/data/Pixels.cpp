@@ -9,8 +9,10 @@
 
 #include "data/Geometry.h"
 #include "data/InputReader.h"
+#include "io/PixelNotes.h"
 
 #include <algorithm>
+#include <charconv>
 
 using namespace partita;
 
@@ -68,7 +70,7 @@ const Input *partita::pixelInputOf(const Program &program) {
   // An input with three colour channels qualifies even if it holds integers,
   // since some models take raw bytes and convert them to floats themselves.
   for (const Input &input : program.inputs)
-    if (scalesBytes(program, input) ||
+    if (takesFeatures(program, input) ||
         (!isTarget(program, input) && coloursOf(input.tensor) == 3))
       return &input;
   return nullptr;
@@ -152,7 +154,7 @@ void partita::applyPixelOptions(const DataRequest &request, DataSet &data) {
     throw Error("--bgr needs an input of pictures with three channels; " +
                 found);
   if (normalizes &&
-      (!first || !scalesBytes(program, *first) ||
+      (!first || !takesFeatures(program, *first) ||
        std::max(given.mean.size(), given.deviation.size()) > colours))
     throw Error("--normalize needs a floating-point input with a channel for "
                 "each value; " +
@@ -165,4 +167,50 @@ void partita::applyPixelOptions(const DataRequest &request, DataSet &data) {
           std::move(data.sources[i]), program.inputs[i].tensor, data.pixels,
           wanted);
   data.pixels = wanted;
+}
+
+/// Returns the shortest text of each number that gives it back.
+template <typename Number>
+static std::string joinNumbers(const std::vector<Number> &numbers,
+                               const char *separator) {
+  std::string text;
+  for (Number number : numbers) {
+    char digits[32];
+    text.append(text.empty() ? "" : separator)
+        .append(digits, std::to_chars(digits, std::end(digits), number).ptr);
+  }
+  return text;
+}
+
+void partita::describeImageOptions(const DataRequest &request, DataSet &data) {
+  const Input *input = imageInputOf(request.program);
+  if (!input)
+    return;
+  const ImageOptions &given = request.options.images;
+  // Arrays do not get the model's own normalization. Floats may have it in
+  // them, but bytes cannot.
+  bool lacksOwnNormalization =
+      !request.program.imageOptions.empty() &&
+      std::any_of(data.arrays.begin(), data.arrays.end(),
+                  [](const ArrayShards &shards) {
+                    return !shards.empty() &&
+                           shards[0].view.type == DType::u8 &&
+                           shards[0].view.dims.size() == 4;
+                  });
+  std::string words;
+  if (!given.resize.empty())
+    words += " --resize " + joinNumbers(given.resize, "x");
+  if (given.interpolation)
+    words += given.interpolation == ImageOptions::Interpolation::bicubic
+                 ? " --interpolation bicubic"
+                 : " --interpolation bilinear";
+  if (!given.pixels.mean.empty())
+    words += " --normalize " + joinNumbers(given.pixels.mean, ",") + "/" +
+             joinNumbers(given.pixels.deviation, ",");
+  else if (lacksOwnNormalization)
+    words += " --normalize 0/1";
+  if (given.pixels.isBgr)
+    words += " --bgr";
+  if (!words.empty())
+    data.description[kImageOptionsNote] = words.substr(1);
 }

@@ -36,6 +36,9 @@ void readPixels(const SampleSource &source, const Tensor &tensor,
 /// that already. Throws `Error` if they do not suit the model.
 void applyPixelOptions(const DataRequest &request, DataSet &data);
 
+/// Adds the run's own preprocessing of pictures to `data.description`.
+void describeImageOptions(const DataRequest &request, DataSet &data);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_DATA_PIXELS_H

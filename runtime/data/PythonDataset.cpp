@@ -182,11 +182,6 @@ Json PythonDataset::ask(const DataRequest &request,
   data.batchRows = self.batchRows = found.value("batch_rows", 0);
   data.isEndless = found.value("is_endless", false);
   self.jointRows = found.value("joint_rows", 1);
-  int workers = self.server->workers;
-  if (data.batchRows == 0)
-    data.notes.push_back(data.name + " has " + std::to_string(data.samples) +
-                         " samples, which " + std::to_string(workers) +
-                         (workers == 1 ? " worker makes" : " workers make"));
   for (const Json &note : found["notes"])
     data.notes.push_back(data.name + " " + stringOrEmpty(note));
   found["host_name"] = hostName();
@@ -261,6 +256,7 @@ void PythonDataset::compareHosts(const Program &program,
            stringOrEmpty(ofRank[rank]["host_name"]) + ")";
   };
   std::string fault;
+  bool repeats = true;
   int model = peers.empty() ? 0 : peers.front();
   for (int rank = 0; rank < program.workers(); ++rank) {
     const Json &theirs = ofRank[rank], &first = ofRank[model];
@@ -273,7 +269,8 @@ void PythonDataset::compareHosts(const Program &program,
                   " samples on the host of " + rankAndHost(rank) + " and " +
                   dumpJson(first["samples"]) + " on that of " +
                   rankAndHost(model) + "; give all hosts the same files");
-    if (theirs["repeats"] == false)
+    repeats &= theirs["repeats"] != false;
+    if (!repeats)
       fault =
           " is not repeatable: sample 0 differs when it is made again. Draw "
           "from the generators of torch, NumPy or random, or from one that "
@@ -300,9 +297,10 @@ void PythonDataset::compareHosts(const Program &program,
     throw Error(name + fault +
                 ". Hosts share samples in this plan, so they "
                 "would train on parts that do not belong together");
-  data.warnings.push_back(name + fault +
-                          ". Until then, a resumed run or "
-                          "another plan trains on other samples");
+  if (repeats)
+    throw Error(name + fault);
+  data.notes.push_back(
+      name + fault + ". Until then, a resumed run draws other random numbers");
 }
 
 //===----------------------------------------------------------------------===//

@@ -44,9 +44,8 @@ public:
 
   /// Returns a line that tells other processes what this host has found.
   const std::string &introduction() const { return description; }
-  /// Takes those lines of all ranks, in order. Refuses hosts with other samples
-  /// if that would train wrongly, and else adds a warning to `data`. If there
-  /// are `peers`, only their samples count.
+  /// Takes those lines of all ranks, in order. Refuses hosts with other
+  /// samples. If there are `peers`, only their samples count.
   void compareHosts(const Program &program, const std::string &lines,
                     DataSet &data, const std::vector<int> &peers);
 

@@ -37,9 +37,10 @@ public:
                    const Augmentation &augmentation, DataSet &data)
       : folder(std::move(given)),
         reader(request, *folder.input, data, augmentation), first(open(0)) {
+    reader.detectMask(std::int64_t(folder.files.size()),
+                      [&](std::int64_t i) -> ArrayShard { return open(i); });
     for (const std::string &remark : reader.fit(first))
       data.notes.push_back("'" + first.name + "' " + remark);
-    warnOfScaledMask(first, data);
     if (folder.holdsPictures)
       data.notes.push_back("'" + folder.path +
                            "' holds masks, whose grey levels or palette "
@@ -104,7 +105,7 @@ private:
   }
 
   const SampleFolder folder;
-  const InputReader reader;
+  InputReader reader;
   StoredSamples first;
 };
 
@@ -144,6 +145,9 @@ void partita::openSampleFiles(const DataRequest &request,
                               std::vector<SampleFolder> folders,
                               DataSet &data) {
   const Program &program = request.program;
+  for (const SampleFolder &folder : folders)
+    if (folder.holdsPictures)
+      refuseOtherPictures(folder.path, FolderListing(folder.path).files);
   pairSampleFiles(folders);
   data.samples = std::int64_t(folders[0].files.size());
   Augmentation augmentation{request.images(), request.seed};
@@ -159,8 +163,6 @@ void partita::openSampleFiles(const DataRequest &request,
     const Input &input = *folder.input;
     std::unique_ptr<SampleSource> &source =
         data.sources[&input - program.inputs.data()];
-    std::string found =
-        "'" + folder.path + "' has " + std::to_string(data.samples);
     std::int64_t bytes = 0;
     if (folder.holdsPictures && !takesMasks(program, input)) {
       Augmentation own = augmentation;
@@ -174,11 +176,7 @@ void partita::openSampleFiles(const DataRequest &request,
                           [folder = std::move(folder)](std::int64_t sample) {
                             return folder.pathOf(sample);
                           });
-      data.notes.push_back(found + " images" +
-                           describePixels(program, input, own.options));
     } else {
-      if (!folder.holdsPictures)
-        data.notes.push_back(found + " files, each with one sample");
       auto files = std::make_unique<SampleFileSource>(
           request, std::move(folder), augmentation, data);
       bytes = files->bytesOfFirst();

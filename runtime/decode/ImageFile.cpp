@@ -29,8 +29,8 @@ namespace {
 
 constexpr std::int64_t kMostPixels = std::int64_t(1) << 28;
 
-/// What a decoder gives: only the size, RGB or CMYK, or the stored numbers with
-/// two bytes of each channel if they have 16 bits.
+/// What a decoder gives: only the size, RGB or CMYK, or the stored numbers. A
+/// channel of 16 bits counts as two, of which the first is the high byte.
 enum class Decoding { size, colours, numbers };
 
 void allocate(Image &image, std::int64_t height, std::int64_t width,
@@ -109,7 +109,6 @@ public:
                       png_get_image_width(png, info), 0);
     if (decoding == Decoding::colours) {
       png_set_expand(png);
-      png_set_strip_16(png);
       png_set_gray_to_rgb(png);
     } else {
       png_set_packing(png);
@@ -155,15 +154,23 @@ void cmykToRgb(Image &image) {
   image.pixels.resize(out - image.pixels.data());
 }
 
+void joinBytesOfLevels(Image &image) {
+  image.channels /= 2;
+  image.deepPixels.resize(image.pixels.size() / 2);
+  for (std::size_t i = 0; i < image.deepPixels.size(); ++i)
+    image.deepPixels[i] = image.pixels[2 * i] << 8 | image.pixels[2 * i + 1];
+  image.pixels = {};
+}
+
 /// The luma of ITU-R BT.601, in units of 2^-16.
-void rgbToGrey(Image &image) {
-  for (std::int64_t i = 0; i < image.height * image.width; ++i) {
-    const std::uint8_t *rgb = &image.pixels[3 * i];
-    image.pixels[i] =
-        (19595 * rgb[0] + 38470 * rgb[1] + 7471 * rgb[2] + 32768) >> 16;
+template <typename Level> void rgbToGrey(std::vector<Level> &levels) {
+  std::size_t count = levels.size() / 3;
+  for (std::size_t i = 0; i < count; ++i) {
+    const Level *rgb = &levels[3 * i];
+    levels[i] =
+        (19595U * rgb[0] + 38470U * rgb[1] + 7471U * rgb[2] + 32768U) >> 16;
   }
-  image.channels = 1;
-  image.pixels.resize(image.height * image.width);
+  levels.resize(count);
 }
 
 Error undecodable(const std::string &path, const std::string &why) {
@@ -231,7 +238,12 @@ Image partita::readImage(const std::string &path, std::int64_t channels) {
   Image image = decode(path, Decoding::colours);
   if (image.channels == 4)
     cmykToRgb(image);
-  if (channels == 1)
-    rgbToGrey(image);
+  else if (image.channels == 6)
+    joinBytesOfLevels(image);
+  if (channels == 1) {
+    rgbToGrey(image.pixels);
+    rgbToGrey(image.deepPixels);
+    image.channels = 1;
+  }
   return image;
 }

@@ -16,14 +16,19 @@
 
 namespace partita {
 
-/// Rows of pixels, a byte per channel.
+/// Rows of pixels, a byte per channel or 16 bits.
 struct Image {
   std::int64_t height = 0, width = 0, channels = 3;
   std::vector<std::uint8_t> pixels = {};
+  /// An image of 16 bits has these in place of `pixels`.
+  std::vector<std::uint16_t> deepPixels = {};
+
+  bool isDeep() const { return !deepPixels.empty(); }
 };
 
 /// Decodes to RGB (3 channels) or grey (1) as Pillow's Image.convert does:
-/// alpha, gamma and orientation are ignored. Throws `Error` naming the file.
+/// alpha, gamma and orientation are ignored. 16 bits are kept. Throws `Error`
+/// naming the file.
 Image readImage(const std::string &path, std::int64_t channels);
 
 /// Returns the height and the width, without decoding the pixels.

@@ -200,9 +200,9 @@ def test_draws_follow_from_seed_epoch_and_index(make):
         "self.n = getattr(self, 'n', 0) + 1; x += self.n",
     ],
 )
-def test_what_cannot_be_repeated_gets_a_warning(programs, body):
+def test_what_cannot_be_repeated_gets_a_note(programs, body):
     said = run(f"{programs(ROWS)} {plain(body)} --steps 1")
-    assert "warning: 'own.py:samples' is not repeatable" in said
+    assert "note: 'own.py:samples' is not repeatable" in said
 
 
 @pytest.mark.parametrize(

@@ -154,13 +154,6 @@ def write_pair(x, y, name="a", form="grey"):
     image.save(path(f"data/labels/{name}.png"), **options)
 
 
-def test_only_unnormalized_images_get_a_hint(programs):
-    write_pair(*pictures())
-    command = f"{programs(ROWS)} --data data --steps 1"
-    assert "may also need --normalize" in run(command)
-    assert "may also" not in run(f"{command} --normalize imagenet")
-
-
 def test_forms_of_masks(programs):
     pairs = [pictures(seed=i) for i in range(len(MASKS))]
     for i, form in enumerate(MASKS):
@@ -220,6 +213,7 @@ def save(array, name):
             save(pictures()[0], "images/b.png"),
             "b.png' has no file of the same name in 'data/labels'",
         ),
+        (save(pictures()[0], "images/b.tif"), "cannot decode 'data/images/b.tif'"),
         (save(pictures()[0], "images/a.jpg"), "could be the same sample"),
         (save(pictures()[0], "labels/a.png"), "has colours, expected a mask"),
         (

@@ -117,8 +117,6 @@ def test_likely_mistakes_get_a_warning():
     write_arrays(x=x.byte(), labels=x.byte())
     said = take_step(1)
     assert "batch norm sees one value of each channel" in said
-    assert "x.npy' holds only 0 and 1 as uint8" in said
-    assert "labels.npy' holds only" not in said
 
 
 def test_a_resize_is_not_taken_for_a_linear_layer():

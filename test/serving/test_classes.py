@@ -223,9 +223,7 @@ def test_folders(h):
         assert accuracy(h, rows, "--class-order sorted") == 1
 
     write_folders({"cat": 0, 'd"og': 1})
-    expect_text(
-        h.start("--steps 1 --save pets"), "warning", "replace the model's"
-    )
+    expect_text(h.start("--steps 1 --save pets"), "replace the model's")
     export("pets")
     names = ast.literal_eval(metadata()["names"])
     assert names == {0: "cat", 1: 'd"og', 2: "LABEL_2", 3: "LABEL_3"}

@@ -108,6 +108,8 @@ def element_types(r, x, y):
         r.reads(pair(x, labels))
     r.expect(x > 3, y)
     r.reads(pair(x > 3, y))
+    # A mask in bytes is no picture, whatever its shape.
+    r.reads(pair((x > 3).astype("u1"), y))
     r.expect(x / 255, y)
     expect_text(r.reads(pair(x.astype("u1"), y.astype("u1"))), "divided by 255")
 
@@ -201,6 +203,10 @@ def shards(r, x, y):
         )
     halves = {"x_0.npy": x[:9], "x_1.npy": x[9:].astype(">i2"), "labels.npy": y}
     r.reads(halves)
+    r.reads(halves | {"x.npy": x})
+    r.refuses(
+        pair(x, y) | {"x_1.npy": x[9:]}, "'data/x_1.npy' would not be read"
+    )
     r.refuses(
         halves | {"x_1.npy": changed(x[9:], 2, np.nan)},
         "sample 2 of 'data/x_1.npy'",
@@ -265,6 +271,8 @@ def test_masks_and_targets(h):
     r.expect(x, x2, y)
     files = {"x_0.npy": x, "x2_0.npy": x2.astype(bool), "labels.npy": y}
     assert "divided" not in r.reads(files)
+    r.expect(x, 7 * x2, y)
+    r.reads(files | {"x2_0.npy": 7 * x2.astype("u1")})
     r.refuses(
         files | {"labels.npy": changed(y, 3, -np.inf)}, "sample 3", "-inf"
     )
@@ -315,7 +323,7 @@ def causal_labels(r, text):
         {"train.npy": text, "labels_train.npy": labels.ravel()},
         plain | {"labels.npy": labels},
     ):
-        expect_text(r.reads(files), "holds the labels")
+        r.reads(files)
     r.reads(flags="--eval --eval-data data")
     counts = (labels[:, 1:] != -100).reshape(3, -1).sum(1)
     expected = np.average(r.losses, weights=counts)
@@ -323,9 +331,9 @@ def causal_labels(r, text):
     r.reads(plain | {"y.npy": labels}, "--array labels=y")
     r.refuses(None, "'data/z.npy' is missing", flags="--array labels=z")
     r.expect(ids, ids[:, 1:])
-    expect_text(r.reads(), "'data/y.npy' is not read")
-    said = r.reads(plain | {"labels.npy": ids[:, 0]})
-    expect_text(said, "one label per sample")
+    r.refuses(None, "'data/y.npy' leaves tokens out", "--array labels=")
+    r.reads(plain | {"y.npy": np.roll(ids, -1, 1)})
+    r.reads(plain | {"labels.npy": ids[:, 0]})
     r.refuses(plain | {"labels.npy": labels[:9]}, "has 9 samples")
     r.refuses(plain | {"labels.npy": np.roll(ids, -1, 1)}, "shifted already")
 

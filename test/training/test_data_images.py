@@ -79,7 +79,7 @@ def evaluation(h):
     said = expect_samples(
         h, "--resize 13 --normalize imagenet --eval", normalize(x), 0.224
     )
-    expect_text(said, "3 classes", "divided by 255", "Thumbs.db")
+    expect_text(said, "3 classes", "from 0 to 1", "Thumbs.db")
 
     shutil.copytree("data", "sets/train")
     shutil.copytree("data/train", "sets/val/train")
@@ -108,27 +108,38 @@ def evaluation(h):
     deep = RANDOM.integers(65536, size=SIZE, dtype="u2")
     Path("flat").mkdir()
     Image.fromarray(deep).save("flat/a.png")
-    expect_samples(
-        h, "--data flat", torch.tensor((deep >> 8) / 255).expand(1, 3, *SIZE)
-    )
+    large = Image.fromarray(deep.astype("f")).resize((20, 16), Image.BILINEAR)
+    centre = np.array(large)[4:12, 5:15]
+    for flags, image in ("", deep), ("--resize 16x20", centre):
+        h.start(f"--data flat --predict y.npy {flags}")
+        levels = 65535 * np.load("y.npy").reshape(3, *SIZE)
+        assert np.abs(levels - image).max() < 1.1
     expect_text(h.start("--data flat", status=1), "a directory for each class")
 
 
 def class_names(h):
-    def classes(*folders):
+    def classes(*folders, flags="", status=0):
         shutil.rmtree("tree", ignore_errors=True)
         for folder, i in itertools.product(folders, range(3)):
             picture(f"tree/{folder}/{i}.png", *SIZE)
-        return h.start("--data tree --lr 0 --epochs 1")
+        return h.start(f"--data tree --lr 0 --epochs 1 {flags}", status)
 
+    as_they_are = "--class-order sorted"
     for name in ("train", "val", "Test"):
-        said = classes("bus", f"{name}/day", f"{name}/night")
-        expect_text(said, "has 9 images", "one class beside 'bus'")
+        folders = "bus", f"{name}/day", f"{name}/night"
+        said = classes(*folders, status=1)
+        expect_text(said, "one class beside 'bus'", as_they_are)
+        expect_text(classes(*folders, flags=as_they_are), "has 9 images")
     expect_text(classes("bus", "test", "train"), "3 classes")
-    said = classes("extra", "train/a", "train/b", "val/a")
-    expect_text(said, "has 6 images", "images in 'extra' are left out")
+    said = classes("extra", "train/a", "train/b", "val/a", status=1)
+    expect_text(said, "images in 'extra' would be left out")
+    said = h.start("--data tree/train --eval-data tree --eval --lr 0 --epochs 1")
+    expect_text(said, "has 6 images")
     for twin in ("cafe\u0301", "caf\u00e9.", "\uff43af\u00e9"):
-        expect_text(classes("caf\u00e9", twin), "two spellings of one")
+        said = classes("caf\u00e9", twin, status=1)
+        expect_text(said, "two spellings of one", as_they_are)
+    expect_text(classes("a", "A"), "2 classes")
+    expect_text(classes("cat", "Cat", flags=as_they_are), "2 classes")
     assert "spellings" not in classes("cafe\u0301", "cafe", "th\u00e9")
 
 
@@ -138,6 +149,15 @@ def bad_images(h):
         bad.write_bytes(Path("data", source).read_bytes()[:900])
         expect_text(h.start("--steps 1", status=1), f"cannot decode '{bad}'")
     bad.unlink()
+    for suffix in "webp", "bmp", "TIF":
+        picture(other := Path(f"data/cat/other.{suffix}"))
+        said = h.start("--steps 1 --check-data off", status=1)
+        expect_text(said, f"cannot decode '{other}'", "convert")
+        # The original may stay beside its conversion.
+        picture(converted := other.with_suffix(".png"))
+        expect_text(h.start("--steps 1"), "has 12 images")
+        other.unlink()
+        converted.unlink()
     for flags in (
         "--resize 0",
         "--resize 8x",

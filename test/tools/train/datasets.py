@@ -221,8 +221,7 @@ def refuses_samples_that_differ():
                     1, "Hosts share samples in this plan"
                 )
         with hosts.job(*flags, "--search", "off", hosts=(1, 2)) as job:
-            assert message in job.ends(0, "warning: ")
-        assert metric("step") == [1, 2]
+            assert message in job.ends(1, "Give all hosts the same files")
 
 
 def refuses_files_that_differ():

@@ -133,8 +133,8 @@ TEST_F(DataTest, BytesBecomeFloatsAndLabels) {
   Loader loader(program, data, 0, 1,
                 [](std::int64_t, std::int64_t place) { return place; });
   const Batch &batch = loader.next();
-  EXPECT_EQ(valuesOf<float>(batch.inputs[0])[0], 51.0f / 255.0f);
-  EXPECT_EQ(valuesOf<float>(batch.inputs[0])[1], 1.0f);
+  EXPECT_EQ(valuesOf<float>(batch.inputs[0])[0], 51.0f);
+  EXPECT_EQ(valuesOf<float>(batch.inputs[0])[1], 255.0f);
   EXPECT_EQ(valuesOf<std::int64_t>(batch.inputs[1]),
             (std::vector<std::int64_t>{9, 9, 9}));
 }
