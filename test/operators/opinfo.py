@@ -163,6 +163,7 @@ def refusal_of(samples):
                 "model.onnx",
                 output_names=["loss"],
                 dynamic_batch=False,
+                strict=False,
             )
     except partita_torch.InputError as error:
         return str(error)

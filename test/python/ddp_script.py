@@ -44,12 +44,11 @@ def step(model, batch):
 
 def train(model, loader, optimizer, scheduler, **others):
     options = dict(
-        epochs=EPOCHS, run_dir="ddp.run", cache_dir="cache", threads=1
+        step=step, epochs=EPOCHS, run_dir="ddp.run", cache_dir="cache", threads=1
     )
     return partita_torch.train(
         model,
         loader,
-        step=step,
         optimizer=optimizer,
         scheduler=scheduler,
         search="off",
@@ -102,6 +101,13 @@ def refusals():
     loader = DataLoader(shard, 4, sampler=DistributedSampler(shard))
     with pytest.raises(RuntimeError, match="needs the whole data set"):
         train(model, loader, optimizer, scheduler)
+
+    def counting(model, batch):
+        distributed.all_reduce(count := batch[1].sum())
+        return step(model, batch) / count
+
+    with pytest.raises(partita_torch.InputError, match="collective.*world size"):
+        train(*objects(), step=counting)
 
 
 def stops():

@@ -95,13 +95,16 @@ def test_keep_modes(path):
     assert b"BUFFER_MUTATION" not in path.read_bytes()
 
 
-def test_a_checkpoint_that_trains_nothing_gets_a_warning(path):
+def test_a_checkpoint_that_trains_nothing_is_refused(path):
     module = Net(
         lambda s, x: checkpoint(s.a, x, use_reentrant=True), a=nn.Linear(3, 3)
     )
-    with pytest.warns(UserWarning, match="use_reentrant=False"):
+    with pytest.raises(InputError, match="use_reentrant=False"):
         export(module, torch.rand(2, 3), path)
+    export(module, torch.rand(2, 3), path, strict=False)
     assert b"aten.detach" in path.read_bytes()
+    # A frozen block loses nothing.
+    export(module.requires_grad_(False), torch.rand(2, 3), path)
 
 
 def test_draws_of_training_are_off_with_dropout(path):

@@ -117,12 +117,12 @@ OMISSIONS = {
 
 
 @pytest.mark.parametrize("words", OMISSIONS)
-def test_an_omission_has_a_name_and_a_line(words):
+def test_an_omission_has_a_name_and_a_line(words, capsys):
     module = OMISSIONS[words]()
     message = words.replace("@", r".*at test_guard.py:\d+ \(`.*")
     before = Snapshot({"": module})
-    with pytest.warns(UserWarning, match=message):
-        export(module, torch.randn(2, 4), "model.onnx")
+    export(module, torch.randn(2, 4), "model.onnx", strict=False)
+    assert re.search(f"note: .*{message}", capsys.readouterr().err)
     assert not Snapshot({"": module}).changes_since(before)
     said = run("partita lint model.onnx --batch 2 --strict", status=1)
     assert re.search(message, said)
@@ -131,7 +131,7 @@ def test_an_omission_has_a_name_and_a_line(words):
 def test_a_strict_export_writes_nothing(tmp_path):
     module = Layers(counts, done=0)
     with pytest.raises(InputError, match="register_buffer"):
-        export(module, torch.randn(2, 4), "new/model.onnx", strict=True)
+        export(module, torch.randn(2, 4), "new/model.onnx")
     assert module.done == 0 and not list(tmp_path.iterdir())
 
 

@@ -10,7 +10,6 @@ import signal
 import types
 from pathlib import Path
 
-import cloudpickle
 import pytest
 import torch
 from partita_torch import InputError
@@ -154,7 +153,7 @@ def test_changes_arrive_under_any_plan(plan):
 
 
 @pytest.mark.full
-def test_a_global_that_workers_would_miss_stops_the_run(monkeypatch):
+def test_workers_get_the_globals_of_other_files(monkeypatch):
     Path("shifted.py").write_text(
         "SHIFT = 0\n"
         "class Rows(list):\n"
@@ -165,12 +164,12 @@ def test_a_global_that_workers_would_miss_stops_the_run(monkeypatch):
     shifted = importlib.import_module("shifted")
     shifted.SHIFT, module = 1, Layers()
     data = shifted.Rows(pairs(4))
-    with pytest.raises(RuntimeError, match="another first sample here"):
-        train(module, data, "mse", rehearse=False)
     expected = squared_error(module, next(iter(DataLoader(data, 4)))).item()
-    cloudpickle.register_pickle_by_value(shifted)
     result = train(module, data, "mse", rehearse=False)
     assert result["loss"] == pytest.approx(expected, rel=1e-5)
+    monkeypatch.setattr("partita_torch.training.module_globals._MOST_BYTES", 0)
+    with pytest.raises(RuntimeError, match="another first sample here"):
+        train(Layers(), data, "mse", rehearse=False)
 
 
 @pytest.mark.full
@@ -252,7 +251,7 @@ def test_what_a_step_cannot_follow_is_refused():
         curve.append(squared_error(module, batch).item())
         return squared_error(module, batch)
 
-    with pytest.warns(UserWarning, match="adds to 'curve'"):
+    with pytest.raises(InputError, match="adds to 'curve'"):
         train(module, pairs(), step=logs, rehearse=False)
 
 
@@ -279,7 +278,7 @@ def test_what_a_run_cannot_follow_is_refused():
                 on_step_end=shrink,
                 callback_every=3,
                 eval_data=data[:4],
-                early_stopping=2,
+                eval_every=3,
             ),
             "'a.bias' after the evaluation of step 3",
         ),

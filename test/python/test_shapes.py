@@ -323,7 +323,6 @@ def by_mode_and_type(module, batch):
     return F.binary_cross_entropy_with_logits(scores[:, 0], batch[1])
 
 
-@pytest.mark.filterwarnings("error:.*as training does")
 @pytest.mark.parametrize(
     ("step", "size", "has_loaders"),
     [
@@ -413,7 +412,7 @@ def test_a_shape_beyond_the_scan_is_compiled_when_it_comes(monkeypatch, capsys):
     loader = DataLoader(images((6, 6), (4, 4), (6, 6), (2, 4)), 4)
     objects = torch.optim.SGD(module.parameters(), 0.1)
     expect_loop(module, loader, classify, 1, optimizer=objects, lr=None)
-    assert "that shape lay beyond the scan" in capsys.readouterr().out
+    assert "one more, which lay beyond the scan" in capsys.readouterr().out
 
 
 @pytest.mark.full

@@ -247,8 +247,7 @@ def test_matchings_that_numpy_joins_and_ties_pass_the_rehearsal(capsys):
         ) * tied.float().mean(1)
 
     module = Model(forward, w=nn.Parameter(torch.randn(6)))
-    with pytest.warns(match="one batch size only"):
-        partita_torch.export(
-            module, torch.randn(4, 4), "model.onnx", rehearse=True
-        )
-    expect_text(capsys.readouterr().out, "rehearsed 2 steps")
+    partita_torch.export(module, torch.randn(4, 4), "model.onnx", rehearse=True)
+    said = capsys.readouterr()
+    expect_text(said.err, "one batch size only")
+    expect_text(said.out, "rehearsed 2 steps")

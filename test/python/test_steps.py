@@ -246,8 +246,7 @@ def test_calls_share_a_run_directory():
     call = functools.partial(
         train, loss="mse", lr=1e-12, no_shuffle=None, rehearse=False
     )
-    with pytest.warns(UserWarning, match=r"does not use sample\[2\]"):
-        first = call(module, data, run_dir="run")
+    first = call(module, data, run_dir="run")
     before = files_of("run")
     with pytest.raises(RuntimeError, match="does not fit"):
         call(Layers(a=nn.Linear(4, 6), b=nn.Linear(6, 4)), data, run_dir="run")

@@ -49,19 +49,19 @@ def expect_in_onnxruntime(x, y):
 
 
 @forms("cpu", "cpu-plans cuda")
-def test_samples_stay_apart(h):
+def test_samples_stay_apart(h, capsys):
     module = Sum(
         make() for make in (*value_steps.BY_SAMPLE, value_steps.list_of_images)
     )
-    with pytest.warns(match="exported for the example's 6"):
-        found = expect_plans(
-            h,
-            module,
-            "--ranks 2 --micro-batch 2",
-            "--grid 2x2",
-            "--pipeline 2",
-            "--ranks 4 --zero 3 --recompute *",
-        )
+    found = expect_plans(
+        h,
+        module,
+        "--ranks 2 --micro-batch 2",
+        "--grid 2x2",
+        "--pipeline 2",
+        "--ranks 4 --zero 3 --recompute *",
+    )
+    expect_text(capsys.readouterr().err, "exported for the example's 6")
     expect_in_onnxruntime(*found)
     expect_text(
         h.lower("--batch 12 --loss mse", status=1), "assumes a batch of 6"

@@ -11,6 +11,18 @@ class RehearsalError(InputError):
     """The compiled step differs from PyTorch's, as several lines explain."""
 
 
+class LossyExportError(InputError):
+    """The graph would differ from the step in these `faults`."""
+
+    def __init__(self, faults: list[str], way_out: str = "strict=False") -> None:
+        super().__init__(
+            "the graph would not be the step:"
+            + "".join(f"\n- {each}" for each in faults)
+            + f"\nPass {way_out} if that does not matter."
+        )
+        self.faults = faults
+
+
 class NotPackable(InputError):
     """The model or its task cannot take packed rows."""
 

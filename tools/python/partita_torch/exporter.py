@@ -5,14 +5,15 @@
 import contextlib
 import functools
 import os
+import sys
 import tempfile
-import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import onnx
 import torch
 
+from .devices.choice import refuse_float64
 from .devices.host import on_host
 from .errors import InputError
 from .exporting.interface import (
@@ -52,7 +53,8 @@ def export(
     dropout: bool = True,
     dynamic_batch: bool | None = None,
     keep_modes: bool = False,
-    strict: bool = False,
+    strict: bool = True,
+    precision: str | None = None,
     rehearse: bool = False,
     metadata: Mapping[str, str] | None = None,
     stored: Mapping[str, tuple[str, ...]] | None = None,
@@ -77,11 +79,14 @@ def export(
             random numbers that the module draws only in training.
         dynamic_batch: False fixes the batch size at the example's, and True
             refuses a module that needs that. By default it is fixed only then,
-            with a warning.
+            with a note.
         keep_modes: True skips `module.train()`, so that submodules in eval
-            mode, such as a frozen batch norm, stay so.
-        strict: True refuses what a graph cannot keep, such as NumPy's random
-            numbers or a gradient hook. Otherwise that is a warning.
+            mode, such as a frozen batch norm, stay so. Otherwise a module that
+            is only partly in eval mode is refused.
+        strict: False only notes what a graph cannot keep, such as NumPy's random
+            numbers, a gradient hook or an eval mode that cannot be traced.
+        precision: "fp32" accepts a module in float64, which Partita would
+            train in float32.
         rehearse: True compares two steps of a compiled program on `inputs`
             with eager PyTorch, and writes nothing if they differ.
         metadata: Further entries of the ONNX model's metadata.
@@ -95,6 +100,13 @@ def export(
     path = Path(path)
     if path.is_dir():
         raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
+    if precision not in (None, "fp32"):
+        raise InputError(
+            f'precision is {precision!r}, expected "fp32"; partita train takes '
+            "the others as --precision"
+        )
+    if not precision:
+        refuse_float64(module)
     if rehearse:
         require_weights(module, "a rehearsal", "leave out rehearse=True")
         if any(map(lacks_values, example_tensors(inputs))):
@@ -113,6 +125,7 @@ def export(
             if not keep_modes:
                 with following_placeholders():
                     enter_training(module)
+            notes = []
             try:
                 result = attempt(is_dynamic=dynamic_batch is not False)
             except InputError:
@@ -121,15 +134,15 @@ def export(
                 result = attempt(is_dynamic=False)
                 size = len(example_tensors(inputs)[0])
                 insist_on_batch(result.model, size)
-                warnings.warn(
-                    f"{module._get_name()} can be traced for one batch size only, so it is "
-                    f"exported for the example's {size}; train with --batch {size}, or "
-                    "export with an example of another size",
-                    stacklevel=2,
+                notes.append(
+                    f"note: {module._get_name()} can be traced for one batch size only, so it "
+                    f"is exported for the example's {size}; train with --batch {size}, or "
+                    "export with an example of another size"
                 )
-            if result.eval_fault:
-                warnings.warn(result.eval_fault, stacklevel=2)
-            result.report(strict=strict)
+            notes += result.check(strict=strict, evaluates=True)
+            # The model itself may go to the standard output.
+            for each in notes:
+                print(each, file=sys.stderr)
             result.model.metadata_props.update(metadata or {})
             if stored:
                 leave_in_files(result.model, stored)

@@ -55,6 +55,9 @@ class Habits:
         if traced:
             # Of the two, bf16 has the range for both.
             return min(traced), "the step's autocast"
+        return self._autocast_around_step()
+
+    def _autocast_around_step(self) -> tuple[str, str] | None:
         if self.autocast in _NAMES:
             return _NAMES[self.autocast], "the autocast around the call"
         # Accelerate's autocast may have come off with its wrappers.
@@ -64,6 +67,10 @@ class Habits:
             return name, "Accelerate's mixed precision"
         return None
 
+    def has_fp32_outside_regions(self) -> bool:
+        """True if only the step's own autocast regions could have 16 bits."""
+        return not (self.weights in _NAMES or self._autocast_around_step())
+
     def precision(self) -> tuple[str, str]:
         if mixed := self.mixed_precision():
             return mixed
@@ -72,6 +79,14 @@ class Habits:
         if self.has_tf32:
             return "tf32", "PyTorch's matmul precision"
         return "fp32", "the script"
+
+
+def refuse_float64(module: torch.nn.Module) -> None:
+    if Habits.of(module).weights == torch.float64:
+        raise InputError(
+            "the module's weights are in float64, but Partita computes in "
+            'float32 at most; pass precision="fp32" if that is accurate enough'
+        )
 
 
 def find_gpus(habits: Habits, options: Mapping[str, Any]) -> targets.Gpus:

@@ -40,23 +40,19 @@ class Placement:
             self._enter_host()
 
     def choose(
-        self, options: Mapping[str, Any], has_callbacks: bool
+        self, options: Mapping[str, Any], has_callbacks: bool = False
     ) -> tuple[dict[str, Any], list[str]]:
         """Returns further options for the run, and the lines to print.
 
         The step must have been traced in this block, which notes its autocast.
         """
-        chosen, lines = choice.choose(
-            self._habits, options, self._gpus.capabilities
-        )
-        size = self._transfer.bytes_moved
-        is_shared = {**options, **chosen}.get("target") == "cuda"
-        if has_callbacks and is_shared and size >= _NOTABLE_BYTES:
-            lines.append(
-                f"note: callbacks bring {size / 1e9:.1f} GB back to the GPU, "
-                "and compute on the CPU if the run leaves no room for that"
-            )
-        return chosen, lines
+        return choice.choose(self._habits, options, self._gpus.capabilities)
+
+    def follows_regions(self, options: Mapping[str, Any]) -> bool:
+        """True if the step's own autocast regions say where a run has 16 bits."""
+        habits = self._habits
+        is_chosen = habits.is_on_gpu and "precision" not in options
+        return is_chosen and habits.has_fp32_outside_regions()
 
     def room_beside(self, device: torch.device, further: int) -> dict[str, int]:
         """Returns the option that leaves the GPU room for the script's tensors,

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any, BinaryIO
 
 import cloudpickle  # type: ignore[import-untyped]
+import numpy as np
 import torch
 
 from ..workers.readers import is_connection
@@ -81,6 +82,31 @@ def find_unpicklable(value: Any) -> Any:
         except Exception:
             return pickler.latest
     return None
+
+
+def fits(value: Any, most_bytes: int) -> bool:
+    """True if `value` has a pickle of at most this size."""
+
+    class Counter:
+        size = 0
+
+        def write(self, data: Any) -> None:
+            self.size += memoryview(data).nbytes
+            if self.size > most_bytes:
+                raise OverflowError
+
+    class Pickler(_HostPickler):
+        def reducer_override(self, thing: Any) -> Any:
+            # Its pickle would first read the whole file.
+            if issubclass(type(thing), np.memmap):
+                raise OverflowError
+            return super().reducer_override(thing)
+
+    try:
+        Pickler(Counter(), protocol=5).dump(value)
+    except Exception:
+        return False
+    return True
 
 
 def dump(value: Any, file: BinaryIO, for_workers: bool = True) -> None:

@@ -37,6 +37,9 @@ class Lessons:
     keeps_on_low_draws: bool = False
     # Each layer under LayerDrop has the length of its tuple, or 0 for a tensor.
     dropped_layers: dict[Any, int] = dataclasses.field(default_factory=dict)
+    # The step means to train these blocks or to fill these lists, and would not.
+    # Unlike omissions, they are no fault of the graph, which does not list them.
+    lost_work: set[str] = dataclasses.field(default_factory=set)
     must_retrace: bool = False
 
     def fix_sites(self, sites: Iterable[str]) -> None:

@@ -47,8 +47,8 @@ def untested(*libraries: str) -> str:
 @functools.cache
 def _warn_once(versions: str) -> None:
     warnings.warn(
-        f"Partita has not been tested with {versions}; if an export fails or "
-        "differs from PyTorch, install a tested version or a newer Partita",
+        f"Partita has not been tested with {versions}; if an export fails, "
+        "install a tested version or a newer Partita",
         stacklevel=1,
     )
 

@@ -4,7 +4,6 @@
 
 import functools
 import math
-import warnings
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -12,8 +11,9 @@ import numpy as np
 import onnx_ir as ir
 import torch
 
-from ..errors import InputError, RehearsalError, summary
+from ..errors import RehearsalError, summary
 from ..exporting.onnx.stored_state import writes_of
+from ..exporting.onnx.unused_norms import count_used_norms
 from ..exporting.tracing.writes import named_state
 from ..lines import Routine
 from ..rehearsal.budget import free_memory
@@ -177,45 +177,58 @@ def check_padding(export: Export) -> str:
             )
             refusal.reason = reason
             raise refusal
-        warnings.warn(fault, stacklevel=2)
-        return ""
+        return f"note: {fault}"
     return Routine("padding   leaves the loss as it is") if keys else ""
 
 
-def check_joining(export: Export) -> None:
-    """Warns if a step is not the mean of the batches that a loop accumulates.
+def check_joining(export: Export) -> bool:
+    """Returns True if the loss has to be divided by the number of joined batches.
 
-    DDP also takes such a mean, over its processes.
+    DDP and Accelerate average the losses of several batches, and a step gets
+    these batches as one. Where that changes the loss, a batch that is joined with
+    itself tells why. A mean stays as it is, and then gives all its terms equal
+    weight. A sum doubles. Any other loss, such as a contrastive one, is refused.
     """
     data, paths, script = export.data, export.recipe.paths, export.script
-    if not data.batch or (script.extent.batch == data.batch and script.replicas == 1):
-        return
+    if not data.batch or script.replicas * script.accumulated == 1:
+        return False
     losses = _Losses(export)
 
+    def joined(*batches: Example) -> float:
+        names = batches[0].padded
+        return losses.fed({x: torch.cat([y.padded[x] for y in batches]) for x in names})
+
     def measure(rows: int) -> Sequence[float]:
-        both = data.examples(paths, 2, rows)
-        joined = {
-            name: torch.cat([each.padded[name] for each in both])
-            for name in both[0].padded
-        }
-        return sum(map(losses.own, both)) / 2, losses.fed(joined)
+        a, b = data.examples(paths, 2, rows)
+        once = losses.own(a)
+        return (once + losses.own(b)) / 2, joined(a, b), once, joined(a, a)
 
     try:
-        apart, joined = _on_few_rows(measure, data.batch)
-    except SkippedError as error:
-        warnings.warn(f"joining batches is not tested: {error}", stacklevel=2)
-        return
-    # Each rank's own batch norm is as under DDP, but not here; a sum still shows.
-    is_excused = export.options.get("batch_norm") == "local" and (
-        script.extent.batch == data.batch and abs(joined) < 1.5 * abs(apart)
-    )
-    if losses.differ(apart, joined) and not is_excused:
-        warnings.warn(
-            "a step takes the loss of its batches together, which differs from "
-            f"the mean of their losses ({joined:.6g} for {apart:.6g}), as with "
-            "batch norm, a sum, or a mean over unequal counts of labels",
-            stacklevel=2,
+        apart, together, once, twice = _on_few_rows(measure, data.batch)
+    except SkippedError:
+        return False
+    if not losses.differ(apart, together):
+        return False
+    # Batch norm would blur a comparison of the two different batches.
+    is_own = export.recipe.loss_flag.startswith("output:")
+    is_sum = is_own and not losses.differ(2 * once, twice)
+    if losses.differ(once, twice) and not is_sum:
+        script.refuse(
+            "the loop averages the losses of several batches, but a step takes "
+            f"them together, which gives {together:.6g} for {apart:.6g}. The loss "
+            "is neither a mean nor a sum over samples; make it one, or give the "
+            "whole Dataset and batch= if all its samples should meet in the loss"
         )
+    is_settled = {"batch_norm", "micro_batch"} & script.options.keys()
+    has_norms = count_used_norms(export.model.graph)
+    if script.accumulated > 1 and has_norms and not is_settled:
+        script.refuse(
+            f"batch norm would see the {script.extent.batch} samples of a step, "
+            f"and in the loop it sees the {data.batch} of a batch. Pass "
+            f"micro_batch={data.batch} for those, or batch={script.extent.batch} "
+            "for the whole step"
+        )
+    return is_sum and losses.differ(once, twice)
 
 
 def filling_changes_loss(export: Export, rows: int) -> bool:
@@ -291,14 +304,11 @@ def check_division(export: Export) -> None:
     source = _source(node.inputs[1])
     divisor = ir.convenience.get_const_tensor(source) if source else None
     if divisor is not None and np.array_equal(divisor.numpy(), joined):
-        fault = (
+        export.script.refuse(
             f"the step divides its loss by {joined}, as a loop does that "
             f"accumulates {joined} batches. Here it gets them together, so that "
             "its gradients would be too small; return the loss undivided"
         )
-        if export.script.is_strict:
-            raise InputError(f"{fault}, or pass strict=False if that is meant")
-        warnings.warn(fault, stacklevel=2)
 
 
 def _source(value: ir.Value | None) -> ir.Value | None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from ..driver import Resolved
 from ..errors import InputError
+from ..lines import Routine
 from ..status import Status
 from ..targets import attention_options
 from . import batch_checks, reader_checks
@@ -69,7 +70,7 @@ class Call:
             if is_bound and not script.wishes.max_shapes and script.extent.take_one_shape():
                 export, chosen = self._export()
             if not resumed:
-                reader_checks.warn_of_same_place(script)
+                reader_checks.check_place(script)
             is_current = self._has_finished(resumed)
             export = self._prepare(export, resumed)
             run = run or cleanup.enter_context(Run.create(export.file.stem))
@@ -104,9 +105,7 @@ class Call:
         for line in (*script.data.notes, *script.extent.describe()):
             script.say(line)
         export = preparation.export(script.data)
-        chosen, lines = script.placement.choose(
-            script.options, script.callbacks.see_state
-        )
+        chosen, lines = script.placement.choose(script.options)
         chosen |= attention_options(chosen | script.options)
         for line in (*export.describe(), *lines):
             script.say(line)
@@ -120,6 +119,12 @@ class Call:
             script.forgo_padding(error.reason)
             export = preparation.export(script.data)
             preparation.complete(export)
+        if not script.sums_samples and batch_checks.check_joining(export):
+            script.sums_samples = True
+            export = preparation.export(script.data)
+            preparation.complete(export)
+            parts = export.recipe.parts
+            script.say(Routine(f"step      averages the sums of {parts} batches"))
         return export, chosen
 
     def _has_finished(self, run: Run | None) -> bool:
@@ -153,7 +158,7 @@ class Call:
 
     def _export_again(self, run: Run) -> Export:
         script, preparation = self._script, self._preparation
-        script.say("note: that shape lay beyond the scan, and is compiled now")
+        script.say(Routine("shapes    one more, which lay beyond the scan"))
         export = preparation.export(script.reopen_data())
         preparation.complete(export)
         if script.objects:
@@ -185,15 +190,15 @@ class Call:
                 )
             earlier = resumed.accepted() if resumed else None
             self._preparation.plan(export, earlier, self._continues)
+            objects.check_intervals()
             for line in objects.describe():
                 script.say(line)
-        if not (run and run.notes.graph == export.graph):
-            batch_checks.check_joining(export)
-            if self._preparation.rehearses:
-                batch_checks.check_order(export)
-                if objects and not resumed:
-                    script.say(rehearse_updates(export, objects))
-                script.say(rehearse_step(export, None if resumed else objects))
+        is_known = run and run.notes.graph == export.graph
+        if self._preparation.rehearses and not is_known:
+            batch_checks.check_order(export)
+            if objects and not resumed:
+                script.say(rehearse_updates(export, objects))
+            script.say(rehearse_step(export, None if resumed else objects))
         return export
 
     def _catch_up(self, export: Export, run: Run, checkpoint: Path) -> Export:

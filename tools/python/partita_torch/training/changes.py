@@ -297,7 +297,7 @@ def _check_sent(edits: Edits) -> None:
         plain = {key: x for key, x in assigned.items() if is_plain(x)}
         if names := paths_in({place: Edit(plain, [])}):
             raise InputError(
-                f"a callback has changed {spell(names)}, which the workers read "
-                "from their own import of that file; keep it in an attribute of "
+                f"a callback has changed {spell(names)}, which the workers got "
+                "at the start of the run; keep it in an attribute of "
                 "the data set, or call cloudpickle.register_pickle_by_value(module)"
             )

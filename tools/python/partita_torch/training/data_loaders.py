@@ -12,6 +12,7 @@ import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+import torch
 from torch.utils.data import DataLoader, IterableDataset, default_collate
 
 from ..errors import InputError
@@ -25,7 +26,8 @@ from ..workers.loader_rows import (
     padded,
     rows_in,
 )
-from ..workers.loaders import SeededLoader, is_loader
+from ..workers.loaders import SeededLoader, is_loader, worker_set_up
+from ..workers.processes import in_child
 from ..workers.readers import CopyError
 from ..workers.seeding import keeping_globals, own_seeders
 from .batches import (
@@ -114,7 +116,16 @@ class DataLoaders(Datasets):
             raise InputError(f"the DataLoader {error}") from None
 
     def _first_sample(self) -> Any:
-        batch = self._loaders[0].batch(0, 0)
+        try:
+            batch = self._loaders[0].batch(0, 0)
+        except Exception as error:
+            if worker_set_up(self.datasets["data"]):
+                error.add_note(
+                    "train() reads the first batches in the script's own process, "
+                    "which calls no worker_init_fn. If the data need that, let "
+                    "them set themselves up on their first use."
+                )
+            raise
         self._first = arrays = dict(fields_in(batch))
         self.batch = rows_in({spell(path): x for path, x in arrays.items()})
         self.shared = frozenset(
@@ -294,6 +305,19 @@ class DataLoaders(Datasets):
         return dict(fields_in(others[0].shortest)) if others else {}
 
     def evaluated_rows(self, paths: Paths, seed: int) -> Iterator[Any]:
+        if not worker_set_up(self.datasets["eval_data"]):
+            return self._evaluated_rows(paths, seed)
+
+        def as_worker() -> list[Any]:
+            SeededLoader.is_in_worker = True
+            # OpenMP's threads do not survive a fork.
+            torch.set_num_threads(1)
+            return list(self._evaluated_rows(paths, seed))
+
+        rows: list[Any] = in_child(as_worker)
+        return iter(rows)
+
+    def _evaluated_rows(self, paths: Paths, seed: int) -> Iterator[Any]:
         described = self._described("eval_data", paths, {})
         for batch in SeededLoader(described.loader, seed):
             arrays = padded(arrays_in(batch, paths), described.padding)

@@ -18,6 +18,7 @@ from ..workers.loader_rows import Arrays, Padding
 from ..workers.loading import check_map_style
 from ..workers.seeding import SeededDataset, keeping_globals
 from .batches import FieldPath, as_tensor, fields_in, flattener, leaves_in
+from .module_globals import ModuleGlobals
 from .survey import Shapes
 from .unsendable import refusal_of
 
@@ -64,7 +65,9 @@ def write_pickle(datasets: Mapping[str, Any], file: Any) -> None:
     """Unlike pickle, this takes classes that a notebook defines."""
     set_up = {"set-up": _MonaiSetUp()} if "monai" in sys.modules else {}
     try:
-        pickling.dump({**set_up, **datasets}, file)
+        # These are assigned last, once the data have imported their modules.
+        assigned = {"globals": ModuleGlobals(datasets)}
+        pickling.dump({**set_up, **datasets, **assigned}, file)
     except OSError:
         # The file cannot be written, which is no fault of the data.
         raise

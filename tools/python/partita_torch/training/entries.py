@@ -5,7 +5,6 @@
 import contextlib
 import dataclasses
 import pickle
-import warnings
 from pathlib import Path
 from typing import Any
 
@@ -57,15 +56,21 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
             )
             if not is_optional:
                 raise InputError(fault + _IF_SHORT * shape.is_short) from None
-            warnings.warn(fault, stacklevel=2)
+            if shape.trains:
+                export.script.say(f"note: {fault}. A larger shape takes them")
+            else:
+                export.script.refuse(
+                    f"{fault}. Evaluation would fill them up, which changes "
+                    "eval_loss; drop_last=True leaves a short batch out"
+                )
             continue
         words = [f"batch={shape.rows}"]
         words += ["optional"] * is_optional
         words += ["train-only"] * (not shape.evaluates)
         flag = "entry" if shape.trains else "eval_entry"
         entries.options.setdefault(flag, []).append(",".join(words + source))
-    if tracer.eval_fault:
-        warnings.warn(tracer.eval_fault, stacklevel=2)
+    if tracer.eval_fault and export.script.evaluates:
+        export.script.refuse(tracer.eval_fault)
     entries.files = list(export.scratch.glob("shape-*"))
     return entries
 
@@ -97,7 +102,8 @@ def _shapes_of_loaders(
             export.has_other_types_in_evaluation(),
         )
         if choice.cuts_evaluation() and evaluates_across_samples(export):
-            choice.keep_evaluated_batches()
+            if fault := choice.keep_evaluated_batches():
+                script.refuse(fault)
     for line in choice.describe():
         script.say(line)
     with (export.scratch / DATASETS).open("ab") as stream:

@@ -20,6 +20,7 @@ from ..exporting.onnx.stored_state import writes_of
 from ..exporting.pipeline.translation import TRAINING_ONLY, Translation
 from ..exporting.tracing.writes import named_state
 from ..staging import scratch_in
+from ..workers.loaders import worker_set_up
 from ..workers.seeding import keeping_globals
 from ..workers.startup import first_moments
 from . import step_export
@@ -48,6 +49,10 @@ class Export:
             script.wrapped,
         )
         recipe.shared, recipe.constant_words = set(data.shared), data.words
+        recipe.follows_regions = script.placement.follows_regions(script.options)
+        if script.sums_samples:
+            recipe.parts = script.replicas * script.accumulated
+            recipe.eval_parts = script.eval_replicas
         if script.objects:
             recipe.optimized = script.objects.parameter_ids()
         self.options = dict(script.options)
@@ -64,7 +69,8 @@ class Export:
             result = self._trace()
         self.model, self.omissions = result.model, result.omissions
         self.eval_fault = result.eval_fault
-        result.report(strict=script.is_strict)
+        # Evaluation may take another trace, so `add_entries` judges eval mode.
+        self._accepted = result.check(strict=script.is_strict, evaluates=False)
         self.trained = step_export.trained_parameters(recipe, self.model)
         self._flat, self.options["array"] = data.for_workers(
             recipe.paths, recipe.words
@@ -106,7 +112,7 @@ class Export:
                     except InputError:
                         if not attempts:
                             raise
-                result.report(strict=self.script.is_strict)
+                result.check(strict=self.script.is_strict, evaluates=False)
             if recipe.stand_ins and result.eval_fault:
                 raise InputError(result.eval_fault)
         finally:
@@ -189,7 +195,7 @@ class Export:
         return [path for name, path in recipe.paths.items() if name not in idle]
 
     def describe(self) -> Iterator[str]:
-        step_export.warn_of_unused_fields(self.recipe, self.model)
+        yield from self._accepted
         yield from step_export.describe_step(self.recipe, self.model)
         if self.recipe.loss_flag.startswith("output:"):
             return
@@ -206,6 +212,9 @@ class Export:
         moments = {}
         if self.script.is_strict and not self.options.get("own_data"):
             for key, each in self._flat.items():
+                # Only workers call that function, which may change the samples.
+                if worker_set_up(self.data.datasets[key]):
+                    continue
                 # The run reports a bad sample, and data that do not repeat.
                 with contextlib.suppress(Exception), keeping_globals():
                     if (found := first_moments(each)) == first_moments(each):

@@ -77,13 +77,17 @@ class Extent:
             return
         joined = self.batch // self._data.batch
         yield Routine(f"step      joins {joined} batches of the DataLoader")
-        drops = self.per_epoch and not self.keeps_rest
-        samples = self._data.count_samples() if drops else 0
-        if rest := samples // self._data.batch % joined:
+        if rest := self.batches_left_out():
             yield (
                 f"note: the last {rest} batch(es) of each epoch fill no step, "
                 "and are left out"
             )
+
+    def batches_left_out(self) -> int:
+        """Returns the batches at the end of an epoch that a run of one shape drops."""
+        if self.keeps_rest or not (self._data.batch and self.per_epoch):
+            return 0
+        return self._data.count_samples() % self.batch // self._data.batch
 
     def last_step(self) -> int:
         self.count_epoch()

@@ -8,7 +8,6 @@ script's objects as they are then.
 
 import dataclasses
 import functools
-import warnings
 from pathlib import Path
 from typing import Any
 
@@ -152,20 +151,11 @@ class Inspection:
         matters = early.tensors or (early.needs_trace and whole.is_of_model)
         if not matters or self.launch.metrics().get("eval_after_step") != step:
             return
-        fault = (
+        script.refuse(
             f"on_step_end has changed {spell(early.names())} after the "
-            f"evaluation of step {step}, which has not seen that"
+            f"evaluation of step {step}, which has not seen that. Make the "
+            "change at another step or in on_epoch_end"
         )
-        choosers = {"best_metric", "early_stopping", "keep_best"}
-        steers = choosers & script.options.keys() or (
-            script.options.get("lr_schedule") == "plateau"
-        )
-        if steers and script.is_strict:
-            raise InputError(
-                f"{fault}, and which steers the run; make the change at another "
-                "step or in on_epoch_end, or pass strict=False"
-            )
-        warnings.warn(fault, stacklevel=1)
 
     def _follow(self, change: Change, is_averaged: bool) -> None:
         """Prepares the next launch, if the change matters to the ranks."""

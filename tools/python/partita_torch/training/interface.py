@@ -9,6 +9,7 @@ from typing import Any
 import torch
 
 from .. import driver
+from ..devices.choice import refuse_float64
 from ..devices.host import on_host
 from ..errors import InputError
 from . import ddp, lightning, wrappers
@@ -34,7 +35,7 @@ def train(
     step: Callable[..., Any] | None = None,
     optimizer: Any = None,
     scheduler: Any = None,
-    scheduler_interval: str | Sequence[str] = "step",
+    scheduler_interval: str | Sequence[str] | None = None,
     max_length: int | Mapping[Any, int] | None = None,
     pad_values: Mapping[Any, float] | None = None,
     max_shapes: int | None = None,
@@ -82,7 +83,8 @@ def train(
         scheduler: A scheduler of that object, a function of the steps done that
             returns the learning rate or changes the groups, or a list of these.
         scheduler_interval: Whether it acts after each "step" or "epoch"; a list
-            has one for each scheduler.
+            has one for each scheduler. Default: "step", but a scheduler whose
+            numbers fit the epochs is refused.
         max_length: The greatest length of a DataLoader's batches, or a dict of
             lengths by field. Default: the longest found.
         pad_values: What fields are padded with. Default: as the loader pads them.
@@ -97,11 +99,12 @@ def train(
             raising StopIteration. A resumed call restores what it remembers.
         on_step_end: Such a function for the end of some steps.
         callback_every: The number of steps between its calls.
-        keep_modes: True skips `module.train()`.
+        keep_modes: True skips `module.train()`. Otherwise a module that is only
+            partly in eval mode is refused.
         rehearse: False skips the comparison with the script's loop before a new run.
         options: The flags of `partita train`, with underscores: `batch=2`,
-            `no_shuffle=True`, `hosts=["a", "b"]`. `strict=False` only warns of
-            what a graph cannot keep, such as NumPy's random numbers. `batch`
+            `no_shuffle=True`, `hosts=["a", "b"]`. `strict=False` only notes
+            where the run differs from the loop, as by NumPy's random numbers. `batch`
             is 1 by default for a map-style data set. `config` names a config
             file, whose keys mean the same.
 
@@ -149,6 +152,8 @@ def train(
     if inner is not module and has_run_as_wrapped(module, options):
         inner = module
     refuse_meta(inner)
+    if "precision" not in options:
+        refuse_float64(inner)
     given = [*as_list(optimizer), *as_list(scheduler), dataset]
     dataset, eval_data = map(wrappers.inner_data, (dataset, eval_data))
     optimizers = list(map(wrappers.inner_optimizer, as_list(optimizer)))
@@ -194,9 +199,11 @@ def train(
             options,
             accumulation,
             replicas=replicas,
+            eval_replicas=ddp.replicas_of(eval_data) if team.size > 1 else 1,
         )
         if is_lightning:
-            script.step = lightning.step_of(inner, script.progress)
+            lightning.check_hooks(script)
+            script.step = lightning.step_of(script)
             stack.enter_context(
                 lightning.without_trainer(
                     inner, script.progress, **script.extent.as_trainer()
@@ -213,6 +220,13 @@ def train(
         script.extent.count_epoch(
             bool(on_epoch_end) or any(x.counts_epochs for x in schedulers)
         )
+        rest = script.extent.batches_left_out()
+        if rest and not max_shapes:
+            raise InputError(
+                f"the last {rest} batch(es) of each epoch fill no step, and gossip "
+                "and DiLoCo take no smaller one. Choose a batch= that divides the "
+                "epoch, or pass max_shapes=1 to leave them out"
+            )
         return Call(script, keywords, resolved, rehearse).run()
 
     with contextlib.ExitStack() as stack:
@@ -251,6 +265,8 @@ def _choose_loss(
 
 
 def _schedulers(given: list[Any], intervals: list[str]) -> list[Scheduler]:
+    if not intervals:
+        return [Scheduler(each, "step", is_assumed=True) for each in given]
     if len(intervals) == 1:
         intervals = intervals * len(given)
     if len(intervals) != len(given):

@@ -4,26 +4,32 @@
 
 import contextlib
 import functools
-import warnings
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
+from unittest import mock
+
+import torch
 
 from ..errors import InputError
 from .binding import Parameters
 from .optimization import as_list
 from .progress import Progress
 from .schedulers import Scheduler
+from .script import Script
+from .unreadable import Unreadable
 
-# These hooks change what is trained, and only Lightning's loop calls them.
-_HOOKS_OF_STEPS = (
-    "backward configure_gradient_clipping lr_scheduler_step on_after_backward "
-    "on_after_batch_transfer on_before_backward on_before_batch_transfer "
-    "on_before_optimizer_step on_before_zero_grad on_train_batch_end "
-    "on_train_batch_start on_train_epoch_start optimizer_step optimizer_zero_grad"
+# These hooks may change what is trained, and only Lightning's loop calls them.
+_HOOKS = (
+    "backward configure_callbacks configure_gradient_clipping configure_model "
+    "lr_scheduler_step on_after_backward on_after_batch_transfer "
+    "on_before_backward on_before_batch_transfer on_before_optimizer_step "
+    "on_before_zero_grad on_fit_start on_train_batch_end on_train_batch_start "
+    "on_train_epoch_end on_train_epoch_start on_train_start optimizer_step "
+    "optimizer_zero_grad setup"
 ).split()
-_OTHER_HOOKS = (
-    "configure_callbacks configure_model on_fit_start on_train_epoch_end "
-    "on_train_start on_validation_epoch_end setup validation_step"
+_HOOKS_OF_EVALUATION = (
+    "on_validation_batch_end on_validation_batch_start on_validation_epoch_end "
+    "on_validation_epoch_start on_validation_start"
 ).split()
 
 
@@ -36,6 +42,15 @@ def _overridden(module: Any, hooks: list[str]) -> str:
 
 def has_training_step(module: Any) -> bool:
     return bool(_overridden(module, ["training_step"]))
+
+
+def check_hooks(script: Script) -> None:
+    due = _HOOKS + _HOOKS_OF_EVALUATION * script.evaluates
+    if hooks := _overridden(script.module, due):
+        script.refuse(
+            f"the module has {hooks}, which the run does not call. Move that work "
+            "into training_step, before the call or into on_epoch_end="
+        )
 
 
 class _Trainer:
@@ -74,17 +89,6 @@ def without_trainer(
             "automatic_optimization=False is not supported: training_step must "
             "return one loss, and optimizers cannot take turns"
         )
-    if hooks := _overridden(module, _HOOKS_OF_STEPS):
-        raise InputError(
-            f"the module has {hooks}, which a compiled step does not call; move "
-            "that work into training_step, or pass step= to train without it"
-        )
-    if hooks := _overridden(module, _OTHER_HOOKS):
-        warnings.warn(
-            f"the run does not call {hooks}; evaluation runs training_step in eval "
-            "mode, and on_epoch_end= takes a function",
-            stacklevel=5,
-        )
     members = vars(module)
     stand_ins = {
         "_trainer": _Trainer(progress, **answers),
@@ -103,15 +107,71 @@ def without_trainer(
         members.update(before)
 
 
-def step_of(module: Any, progress: Progress) -> Callable[[Any], Any]:
-    takes = Parameters(module.training_step)
-    has_index = len(takes.names) > 1 or takes.takes_more
-    return functools.partial(_step, module, progress, has_index)
+def step_of(script: Script) -> Callable[[Any], Any]:
+    module = script.module
+    validates = script.evaluates and bool(_overridden(module, ["validation_step"]))
+    if validates and script.keep_modes and not module.training:
+        raise InputError(
+            "the run tells training_step from validation_step by the module's "
+            "mode; set module.training = True, which leaves its layers as they are"
+        )
+    return functools.partial(_step, module, script.progress, validates)
 
 
-def _step(module: Any, progress: Progress, has_index: bool, batch: Any) -> Any:
+def _takes_index(method: Callable[..., Any]) -> bool:
+    takes = Parameters(method)
+    return len(takes.names) > 1 or takes.takes_more
+
+
+def _step(module: Any, progress: Progress, validates: bool, batch: Any) -> Any:
+    results = _validate(module, batch) if validates and not module.training else {}
+    if "loss" in results:
+        return results
+    has_index = _takes_index(module.training_step)
     index = [progress.count("batches")] if has_index else []
-    return module.training_step(batch, *index)
+    trained = module.training_step(batch, *index)
+    # A validation_step may measure only such things as the accuracy.
+    return _as_results(trained) | results if results else trained
+
+
+def _as_results(returned: Any) -> dict[str, Any]:
+    if isinstance(returned, Mapping):
+        return dict(returned)
+    return {"loss": returned} if torch.is_tensor(returned) else {}
+
+
+def _metric_name(logged: str) -> str:
+    """Turns "val/acc" into "acc", which a run reports as eval_acc."""
+    return logged.replace("/", "_").removeprefix("val_")
+
+
+def _validate(module: Any, batch: Any) -> dict[str, Any]:
+    """Returns the tensors that validation_step returns or logs."""
+    logged: dict[str, Any] = {}
+
+    def log(name: str, value: Any, *_args: object, **_kwargs: object) -> None:
+        if isinstance(value, torch.nn.Module):
+            raise InputError(
+                f"validation_step logs a metric object as {name!r}; log a tensor, "
+                "or pass compute_metrics="
+            )
+        logged[name] = value
+
+    def log_dict(values: Any, *_args: object, **_kwargs: object) -> None:
+        for name, value in values.items():
+            log(name, value)
+
+    def explain() -> str:
+        return "validation_step uses the index of its batch, which the run lacks"
+
+    index = [Unreadable(explain)] * _takes_index(module.validation_step)
+    with mock.patch.dict(vars(module), log=log, log_dict=log_dict):
+        returned = _as_results(module.validation_step(batch, *index))
+    return {
+        _metric_name(name): value
+        for name, value in (returned | logged).items()
+        if torch.is_tensor(value) and not (name == "loss" and value.dim())
+    }
 
 
 def configure(
@@ -142,8 +202,8 @@ def configure(
                 raise InputError(
                     "ReduceLROnPlateau acts after each evaluation; give its frequency as eval_every="
                 )
-            monitor = entry.get("monitor", "loss").replace("/", "_")
-            options.setdefault("plateau_metric", monitor.removeprefix("val_"))
+            monitor = _metric_name(entry.get("monitor", "loss"))
+            options.setdefault("plateau_metric", monitor)
     return optimizers, schedulers
 
 

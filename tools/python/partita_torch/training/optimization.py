@@ -6,7 +6,6 @@ import contextlib
 import copy
 import dataclasses
 import functools
-import warnings
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -249,14 +248,22 @@ class Optimization:
                 f"schedule  {each.name} after each {unit}: the rate goes from "
                 f"{rates[0]:.3g} to {rates[-1]:.3g}, and is at most {max(rates):.3g}"
             )
-            if unit == "step" and self._is_meant_for_epochs(each.own):
-                warnings.warn(
-                    f"{each.name} acts after each step, but its numbers fit the "
-                    "epochs; give scheduler_interval='epoch' if it is meant for these",
-                    stacklevel=4,
+
+    def check_intervals(self) -> None:
+        """Refuses to step a scheduler after each step if its numbers are epochs."""
+        for each in self.schedulers:
+            is_open = each.is_assumed and not (each.counts_epochs or each.is_plateau)
+            if is_open and self._is_meant_for_epochs(each.own):
+                raise InputError(
+                    f"{each.name} would act after each step, but its numbers fit "
+                    'the epochs; pass scheduler_interval="epoch", or "step" if '
+                    "the loop steps it after each batch"
                 )
 
     def _is_meant_for_epochs(self, scheduler: Any) -> bool:
+        # SequentialLR and ChainedScheduler have their numbers in their parts.
+        if any(map(self._is_meant_for_epochs, getattr(scheduler, "_schedulers", ()))):
+            return True
         spans = [
             getattr(scheduler, x, 0) for x in ("T_max", "T_0", "step_size")
         ]

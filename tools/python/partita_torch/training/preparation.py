@@ -4,10 +4,8 @@
 
 import contextlib
 import dataclasses
-import warnings
 from pathlib import Path
 
-from ..errors import InputError
 from ..staging import scratch_in
 from . import batch_checks
 from .changes import spell
@@ -59,12 +57,9 @@ class Preparation:
             export.recipe.root,
         )
         if changed:
-            fault = (
+            script.refuse(
                 f"the scheduler changes {spell(changed)}, which a compiled step "
                 "would not follow; give the step function a parameter `step`, "
                 "or change it in a callback"
             )
-            if script.is_strict:
-                raise InputError(f"{fault}, or pass strict=False")
-            warnings.warn(fault, stacklevel=2)
         objects.write(export.scratch, is_new=not earlier)

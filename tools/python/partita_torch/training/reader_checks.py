@@ -9,19 +9,17 @@ of that object in worker processes. Two cases then go wrong:
   Workers make samples in any order, so `check_indexing` refuses it.
 - A *reader*, an IterableDataset or a sampler, goes on where its last pass
   ended. Only its copies advance, so a second call of `train` reads the same
-  samples again, and `warn_of_same_place` warns.
+  samples again, which `check_place` refuses.
 
 Messages call the reading position the data's *place*.
 """
 
 import contextlib
-import warnings
 import weakref
 from typing import Any
 
 from torch.utils.data import IterableDataset
 
-from ..errors import InputError
 from ..exporting.snapshot import Snapshot, paths_in
 from ..workers.loaders import SeededLoader, is_loader
 from ..workers.readers import Reader
@@ -71,10 +69,7 @@ def _position_holders(dataset: Any, name: str) -> str | None:
 
 
 def check_indexing(script: Script) -> None:
-    """Refuses a map-style data set that ignores its index and reads in order.
-
-    With strict=False, only warns.
-    """
+    """Refuses a map-style data set that ignores its index and reads in order."""
     for name, data in (
         ("dataset", script.dataset),
         ("eval_data", script.eval_data),
@@ -87,28 +82,24 @@ def check_indexing(script: Script) -> None:
             place = _position_holders(dataset, name)
         if not place:
             continue
-        fault = (
+        script.refuse(
             f"{type(dataset).__name__}.__getitem__ ignores its index and keeps "
             f"its place in {place}, but workers make samples in any order. Find "
             "the sample by its index, or yield the samples from an "
             "IterableDataset, which may keep its place"
         )
-        if script.is_strict:
-            raise InputError(f"{fault}; strict=False trains all the same")
-        warnings.warn(fault, stacklevel=2)
 
 
 def remember_data(script: Script) -> None:
-    """Notes which data the module was trained on, for `warn_of_same_place`."""
+    """Notes which data the module was trained on, for `check_place`."""
     _TRAINED_ON[script.module] = script.data.facts()
 
 
-def warn_of_same_place(script: Script) -> None:
-    """Warns if this call would reread the samples of the module's last call.
+def check_place(script: Script) -> None:
+    """Refuses a call that would reread the samples of the module's last call.
 
     That happens if a DataLoader's reader continues from pass to pass, and still
-    begins with the same batch as in that call. It is not an error, since the
-    script may have rewound the reader on purpose.
+    begins with the same batch as in that call.
     """
     data = script.data.datasets["data"]
     if not is_loader(data) or (
@@ -118,9 +109,8 @@ def warn_of_same_place(script: Script) -> None:
     with keeping_globals():
         first, second = map(_bytes_of, SeededLoader(data).begin_twice())
     if first != second:
-        warnings.warn(
+        script.refuse(
             "the data keep their place between passes, but the last call of "
             "train() has read a copy, so this call begins at the same place. "
-            "Train in one call, or move the reader on between the calls",
-            stacklevel=2,
+            "Train in one call, or move the reader on between the calls"
         )

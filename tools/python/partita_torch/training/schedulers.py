@@ -27,6 +27,8 @@ class Scheduler:
     interval: str
     # It acts after so many steps or epochs.
     frequency: int = 1
+    # If this is set, the script has not said what the interval is.
+    is_assumed: bool = False
 
     def __post_init__(self) -> None:
         if self.interval not in ("step", "epoch"):

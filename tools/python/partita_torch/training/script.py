@@ -40,6 +40,10 @@ class Script:
     objects: Optimization | None = None
     # A batch has the samples of so many processes of a script for DDP.
     replicas: int = 1
+    # The batches of eval_data have those of so many.
+    eval_replicas: int = 1
+    # If set, the step sums over samples. See `batch_checks.check_joining`.
+    sums_samples: bool = False
 
     def __post_init__(self) -> None:
         self._has_batch = "batch" in self.options
@@ -64,6 +68,25 @@ class Script:
     @property
     def is_strict(self) -> bool:
         return bool(self.options.get("strict", True))
+
+    def refuse(self, fault: str) -> None:
+        """Stops the call for a fault of its result, unless strict=False is given."""
+        if self.is_strict:
+            raise InputError(f"{fault}; strict=False trains all the same")
+        self.say(f"note: {fault}")
+
+    @property
+    def evaluates(self) -> bool:
+        """A run without held-out data may be told to evaluate its training data."""
+        asking = {"best_metric", "early_stopping", "eval_every", "keep_best"}
+        return "eval_data" in self.data.datasets or bool(
+            asking & self.options.keys()
+        )
+
+    @property
+    def accumulated(self) -> int:
+        """Returns over how many batches Accelerate averages. batch= overrides it."""
+        return 1 if self._has_batch or not self.data.batch else self.accumulation
 
     def reopen_data(self) -> Datasets:
         """Returns the data as a callback has left them."""

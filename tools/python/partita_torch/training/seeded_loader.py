@@ -15,7 +15,8 @@ class SeededLoader(loaders.SeededLoader):
     """A DataLoader with the order and the random numbers of a run of Partita.
 
     Iterate over this to compare a run with a loop in PyTorch; each iteration is
-    the next epoch. Reading a batch reseeds the global generators.
+    the next epoch. Reading a batch reseeds the global generators. No
+    `worker_init_fn` is called, since the batches are made in this process.
 
     Args:
         loader: A DataLoader, or any iterable of batches that `train` takes.

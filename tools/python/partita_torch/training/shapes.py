@@ -7,7 +7,6 @@ import contextlib
 import dataclasses
 import functools
 import itertools
-import warnings
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -340,8 +339,8 @@ class ShapeChoice:
         sizes = {x.rows for x in self.entries + self._evaluated if x.evaluates}
         return bool(self._evaluated) and len(sizes) > 1 and self._most > 1
 
-    def keep_evaluated_batches(self) -> None:
-        """Gives each size of a batch of eval_data an entry."""
+    def keep_evaluated_batches(self) -> str:
+        """Gives each size of a batch of eval_data an entry, or says why not."""
         self.facts["eval_data"] |= {"varies": True, "is_exact": True}
         for wanted in self._evaluated:
             found = self._entry_for(wanted)
@@ -350,14 +349,13 @@ class ShapeChoice:
             elif len(self.entries) < self._most:
                 self.entries.append(wanted)
             else:
-                warnings.warn(
+                return (
                     "the loss depends on which samples share a batch, but "
                     f"{self._most} shapes do not suffice for all sizes in "
-                    f"eval_data. Batches such as {wanted} are divided or filled "
-                    "up, which changes eval_loss",
-                    stacklevel=2,
+                    f"eval_data. Batches such as {wanted} would be divided or "
+                    "filled up, which changes eval_loss. Give a greater max_shapes="
                 )
-                return
+        return ""
 
     def _evaluator_for(self, wanted: Shape, keeps_batches: bool) -> Shape:
         """Returns an entry for such batches, and adds it if there is none."""

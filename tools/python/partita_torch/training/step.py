@@ -2,6 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Joins a function of the batch and all modules that it uses into one module."""
 
+import contextlib
 import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -11,6 +12,7 @@ from torch import nn
 
 from ..errors import InputError
 from ..exporting.snapshot import Snapshot
+from ..exporting.tracing.autocast import outside_of_autocast
 from ..workers import fields
 from .batches import FieldPath, children_of, fields_in, rebuild, spell
 from .binding import Binding, Loss, Parameters, bind
@@ -52,6 +54,7 @@ class Step(nn.Module):  # type: ignore[misc]
     def train(self, mode: bool = True) -> "Step":
         for each in (*self._recipe.others.values(), self._recipe.wrapped):
             each.train(mode)
+        self.training = mode
         return self
 
     def forward(self, *values: torch.Tensor) -> Any:
@@ -95,6 +98,10 @@ class Recipe:
         # In training mode, the step gets copies of these rows in place of the
         # inputs of these names. See `Export.trace_shape`.
         self.stand_ins: Mapping[str, torch.Tensor] = {}
+        # The loss is the mean of so many sums in training, and in evaluation.
+        self.parts = self.eval_parts = 1
+        # If set, what lies outside the step's autocast regions stays in fp32.
+        self.follows_regions = False
         self.root = Step(self)
         self.paths = self._name_fields()
         for kind in self._counts.values():
@@ -209,10 +216,20 @@ class Recipe:
             inputs[name] = _for_each_sample(row, inputs[name])
         batch = self.batch_of(inputs)
         counter = self.progress.counter
-        return self.call(batch, counter() if counter else None)
+        marks = self.follows_regions and torch.compiler.is_exporting()
+        with outside_of_autocast() if marks else contextlib.nullcontext():
+            return self.call(batch, counter() if counter else None)
 
     def call(self, batch: Any, done: torch.Tensor | None) -> Any:
         """Calls the script's code for a batch, after so many steps."""
+        results = self._call_script(batch, done)
+        if (self.parts, self.eval_parts) != (1, 1):
+            name = self.loss_flag.removeprefix("output:")
+            parts = self.parts if self.root.training else self.eval_parts
+            results[name] = results[name] * (1 / parts)
+        return results
+
+    def _call_script(self, batch: Any, done: torch.Tensor | None) -> Any:
         with self.progress.after(done):
             if not self.function:
                 return self._call_loss(batch)

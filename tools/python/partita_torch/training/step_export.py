@@ -5,7 +5,6 @@
 import contextlib
 import functools
 import json
-import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -27,7 +26,7 @@ from ..exporting.pipeline.tracer import (
 from ..exporting.pipeline.translation import Translation, translate
 from ..exporting.placeholders import require_weights
 from ..lines import Routine
-from .batches import as_tensor, fields_in, spell
+from .batches import as_tensor
 from .step import Recipe
 
 select_outputs = functools.partial(named_outputs, names=None)
@@ -46,7 +45,7 @@ def enter_modes(recipe: Recipe, keep_modes: bool) -> None:
     """Other modules keep their modes. What the optimizers have is trained, and
     without these all but the other modules' layers in eval mode."""
     if not keep_modes:
-        enter_training(recipe.wrapped)
+        enter_training(recipe.wrapped, recipe.module)
     for each in _idle_parameters(recipe):
         each.requires_grad = False
 
@@ -176,22 +175,3 @@ def describe_step(recipe: Recipe, model: ir.Model) -> Iterator[str]:
             yield f"trains    '{name}' too, wherever it gets a gradient"
         if recipe.optimized is None and not idle.isdisjoint(other.parameters()):
             yield f"note: the layers of '{name}' in eval mode are not trained"
-
-
-def warn_of_unused_fields(recipe: Recipe, model: ir.Model) -> None:
-    """A step function chooses its fields itself, and needs no warning."""
-    unread = {x.name for x in model.graph.inputs if not x.uses()}
-    used = [path for name, path in recipe.paths.items() if name not in unread]
-    if recipe.loss_flag == "causal_lm":
-        used += [("labels",), ("attention_mask",)]
-    unused = [
-        spell(path)
-        for path, _ in fields_in(recipe.sample)
-        if not any(path[: len(each)] == each for each in used)
-    ]
-    if unused and not recipe.function:
-        warnings.warn(
-            f"the step does not use {', '.join(unused[:8])}; pass step=, a "
-            "function of the module and the batch, to say what it should",
-            stacklevel=4,
-        )

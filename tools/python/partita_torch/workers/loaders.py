@@ -6,16 +6,19 @@ from __future__ import annotations
 
 import bisect
 import collections
+import contextlib
 import copy
 import functools
 import itertools
+import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from .fields import DatasetError, arrays_of
 from .readers import CopyError, Reader, ReaderCopy
-from .seeding import Reseeder
+from .seeding import Reseeder, keeping_globals, seed_globals
+from .torch_internals import as_only_worker
 
 # The samplers of these packages begin each pass anew.
 _WITHOUT_PLACE = "builtins", "numpy", "torch"
@@ -25,6 +28,12 @@ _MOST_KEPT = 1 << 16
 def is_loader(thing: object) -> bool:
     torch = sys.modules.get("torch")
     return bool(torch and isinstance(thing, torch.utils.data.DataLoader))
+
+
+def worker_set_up(loader: Any) -> Callable[[int], object] | None:
+    """Returns the worker_init_fn, unless PyTorch would not call it either."""
+    has_workers = is_loader(loader) and loader.num_workers > 0
+    return loader.worker_init_fn if has_workers else None
 
 
 def _check(loader: Any, base: type[Any]) -> None:
@@ -150,6 +159,9 @@ class SeededLoader:
 
     # If this is False, reading moves a reader in the script's variables on.
     _copies_variables = True
+    # This is set in the processes that stand for a DataLoader's workers. Only they
+    # call its worker_init_fn, which may change anything in its process.
+    is_in_worker = False
 
     def __init__(self, loader: Any, seed: int = 0) -> None:
         data = sys.modules["torch"].utils.data
@@ -172,7 +184,9 @@ class SeededLoader:
         )
         # The generators of a stream may decide what was held out of it.
         owned = [] if self.is_stream else [loader.dataset, sampler]
-        self._reseed = Reseeder([loader.collate_fn, owned])
+        self._owners = [loader.collate_fn, owned]
+        self._reseed = self._reseed_draws = Reseeder(self._owners)
+        self._set_up = worker_set_up(loader)
         self._cursor_of = functools.lru_cache(maxsize=2)(self._new_cursor)
         self._epoch = self._next = 0
         # The passes that have been counted end before these batches.
@@ -199,8 +213,29 @@ class SeededLoader:
             is_last = self.draw(epoch, step)[1]
             yield self.batch(epoch, step)
 
+    def _set_up_worker(self) -> None:
+        """Calls worker_init_fn before a process reads, as worker 0 of 1.
+
+        Any process may make any sample, so none gets a share of its own. The
+        seeds of the run replace those that the function sets.
+        """
+        if not (self._set_up and self.is_in_worker):
+            return
+        with keeping_globals(), contextlib.ExitStack() as undo:
+            # The function may pin worker 0 to a core, which all would then share.
+            undo.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
+            seed_globals(self.seed)
+            with as_only_worker(self.loader.dataset):
+                self._set_up(0)
+        self._set_up = None
+        # It may have made generators, and assigned variables of a stream.
+        self._reseed = Reseeder(self._owners)
+        if self.is_stream and self._reader:
+            self._reader.look_again()
+
     def draw(self, epoch: int, step: int) -> tuple[Any, bool]:
         """Returns a batch's indices, or a stream's samples, and if a pass ends."""
+        self._set_up_worker()
         return self._cursor_of(epoch)[step]  # type: ignore[no-any-return]
 
     def begin_twice(self) -> list[Any]:
@@ -273,7 +308,7 @@ class SeededLoader:
     def _new_cursor(self, epoch: int, own: ReaderCopy | None = None) -> _Cursor:
         return _Cursor(
             functools.partial(self._begin, epoch, own),
-            lambda step: self._reseed(self.seed, epoch, -2 - step),
+            lambda step: self._reseed_draws(self.seed, epoch, -2 - step),
             self.kept,
         )
 

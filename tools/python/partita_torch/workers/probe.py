@@ -42,10 +42,6 @@ def _moments_of_inputs(
 
 def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:
     notes = samples.notes()
-    if samples.patches > 1:
-        notes.append(
-            f"gives lists of {samples.patches} patches, each of which is a sample"
-        )
     chosen = {each.name for each in samples.inputs if each.key}
     if (
         0 in arrays
@@ -63,9 +59,6 @@ def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:
         key = samples.keys.get(each.name)
         if isinstance(key, str) and key not in (each.name, each.key):
             notes.append(f"gives '{each.name}' as {key!r}")
-        is_pixels = each.dtype.startswith("float") and not each.is_target
-        if key is not None and is_pixels and arrays[key].dtype == np.uint8:
-            notes.append(f"gives '{each.name}' in uint8, which is not scaled")
     return notes
 
 

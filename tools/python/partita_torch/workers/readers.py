@@ -221,6 +221,12 @@ class _Reach:
         return [x for x in parts_of(thing) if type(x) not in _PLAIN]
 
 
+def variables_reached(root: Any) -> tuple[list[_Variable], list[Any]]:
+    """Returns the user's variables that `root` refers to, and all such objects."""
+    reach = _Reach(root)
+    return list(reach.variables.values()), list(reach.objects.values())
+
+
 class Reader:
     """Holds a stream or a sampler as the script gave it, and makes copies.
 
@@ -249,8 +255,13 @@ class Reader:
         self._source, self._is_seeded = source, is_seeded
         self._expects_worker = expects_worker
         self._process = os.getpid()
-        theirs = _Reach(others)
-        own = _Reach(source, theirs.objects)
+        self._others = others
+        self.look_again()
+
+    def look_again(self) -> None:
+        """Lets further copies begin with the variables as they are now."""
+        theirs = _Reach(self._others)
+        own = _Reach(self._source, theirs.objects)
         self._shared = theirs.objects
         self.objects = list(own.objects.values())
         self._values = [

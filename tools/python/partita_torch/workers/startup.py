@@ -16,7 +16,7 @@ import numpy as np
 from .fields import DatasetError, Entry, Input, arrays_of, count_patches
 from .loader_rows import LoaderRows
 from .loader_steps import LoaderSteps
-from .loaders import is_loader
+from .loaders import SeededLoader, is_loader
 from .loading import Samples, check_map_style, explain, load, names_in
 from .probe import moments_of, probe, spread_moments
 from .processes import in_child
@@ -86,12 +86,13 @@ def _compare_with_caller(data: Any, expected: Any) -> None:
             raise DatasetError(
                 "has another first sample here than in the script. Workers "
                 "import the script's other files anew, and miss what it has "
-                "assigned to their globals; cloudpickle.register_pickle_by_value"
-                "(module) sends those along, and strict=False skips this test"
+                "assigned to a library's globals, or what is too large to send. "
+                "Keep such values in the data set; strict=False skips this test"
             )
 
 
 def open_server(request: dict[str, Any]) -> Server:
+    SeededLoader.is_in_worker = True
     copies, seed = _enter_launch_directory(), request["seed"]
     datasets, descriptions = [], []
     host = uuid.uuid4().hex
@@ -117,6 +118,7 @@ def open_server(request: dict[str, Any]) -> Server:
 
 def try_host(request: dict[str, Any]) -> str:
     """Returns why this host cannot make the first sample, or ""."""
+    SeededLoader.is_in_worker = True
     copies, seed = _enter_launch_directory(), request["seed"]
     for file, name, _ in request["datasets"]:
         try:

@@ -2,17 +2,19 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Switches a module between its modes, as far as its graph has to show that."""
 
-import warnings
+import inspect
 from collections.abc import Collection
 
 import onnx_ir as ir
 import torch
 from torch import nn
 
+from ...errors import InputError
 from ..lessons import Lessons
 from ..nodes import scopes_of
 from ..onnx.evaluation import is_draw
 from ..placeholders import lacks_values, placeholder_like
+from ..source_lines import is_users
 from ..torch_internals import BatchNorm
 
 # Apart from dropout, eval mode gives these only other kernels.
@@ -40,17 +42,60 @@ def _copy_own_weights(root: nn.Module) -> dict[nn.Module, list[torch.Tensor]]:
     return layers
 
 
-def enter_training(module: nn.Module) -> None:
-    """Calls train(), and warns if that undoes what looks like a choice."""
-    idle = {n: x for n, x in module.named_modules() if not x.training}
+def _depends_on_mode(layer: nn.Module) -> bool:
+    """A library's layer may ask for its mode only to drop at a rate of 0."""
+    if hasattr(layer, "track_running_stats"):
+        return bool(layer.track_running_stats)
+    rates = [
+        each
+        for name, each in vars(layer).items()
+        if isinstance(each, float)
+        and "drop" in (type(layer).__name__ if name == "p" else name).lower()
+    ]
+    code = getattr(inspect.unwrap(type(layer).forward), "__code__", None)
+    if code is None or "training" not in code.co_names:
+        return False
+    return any(rates) if rates else is_users(code.co_filename)
+
+
+def _chosen_for_eval_mode(model: nn.Module) -> dict[nn.Module, str]:
+    """Returns the layers, with their names, that a script has singled out.
+
+    A whole model in eval mode shows no such choice. Nor does a part that
+    `from_pretrained` has left so, unless the script has also frozen it. Under
+    PEFT, it is the library that freezes.
+    """
+    if not model.training:
+        return {}
+    idle = {x: name for name, x in model.named_modules() if not x.training}
+    has_peft = any(hasattr(each, "peft_config") for each in model.modules())
+    as_loaded = {
+        layer
+        for part in idle
+        if hasattr(part, "from_pretrained")
+        and (has_peft or any(x.requires_grad for x in part.parameters()))
+        for layer in part.modules()
+    }
+    return {
+        layer: name
+        for layer, name in idle.items()
+        if layer not in as_loaded and _depends_on_mode(layer)
+    }
+
+
+def enter_training(module: nn.Module, inner: nn.Module | None = None) -> None:
+    """Calls train(), and refuses if that undoes a choice of the script.
+
+    `inner` is the model, if `module` is only a wrapper such as DDP.
+    """
+    chosen = _chosen_for_eval_mode(module if inner is None else inner)
     _copy_own_weights(module)
     module.train()
-    woken = [name for name, each in idle.items() if each.training]
-    if woken and "" not in idle:
-        warnings.warn(
-            f"'{woken[0]}' is in eval mode and is exported as train() "
-            "leaves it; pass keep_modes=True to keep it in eval mode",
-            stacklevel=4,
+    if woken := [name for each, name in chosen.items() if each.training]:
+        raise InputError(
+            f"'{woken[0]}' is in eval mode and the module is not, and train() "
+            "would change what it computes. Pass keep_modes=True to keep all "
+            "modes as they are, or call module.train() first to train it too"
         )
 
 

@@ -139,7 +139,9 @@ class Tracer:
             ]
 
         def judge(call: _Call, watch: Watch) -> None:
-            trace.omissions += watch.judge(lambda: call().formula)
+            trace.omissions += watch.judge(
+                lambda: call().formula, self.lessons.lost_work
+            )
 
         self._trace(trace, record)
         trace.omissions = [*find_hooks(self.root), *self._omissions]
@@ -316,7 +318,7 @@ class Tracer:
         with (
             mock.patch.dict(buffer_hooks, clear=True),
             tracing_int(lessons),
-            plain_checkpoints(),
+            plain_checkpoints(lessons),
             plain_moves(root),
             annotating_autocast(root),
             CustomGradients(stops, lessons, omissions).tracing(),

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import onnx_ir as ir
 import torch
 
-from ...errors import InputError
+from ...errors import InputError, LossyExportError
 from ..failures import explaining_translation
 from ..fx.decompositions import further_decompositions
 from ..nodes import constant
@@ -41,18 +41,28 @@ TRAINING_ONLY = "partita.training_only"
 class Translation:
     model: ir.Model
     omissions: list[str]
+    # See `Lessons.lost_work`.
+    lost_work: list[str]
     # If this is set, it says which outputs lack their eval mode, and why.
     eval_fault: str = ""
 
     def report(self, *, strict: bool) -> None:
+        """Is for a step of `compile`."""
+        for each in self.lost_work:
+            warnings.warn(each, stacklevel=3)
         if strict and self.omissions:
-            raise InputError(
-                "the graph would not be the step:"
-                + "".join(f"\n- {each}" for each in self.omissions)
-                + "\nPass strict=False if that does not matter."
-            )
+            raise LossyExportError(self.omissions)
         for each in self.omissions:
             warnings.warn(each, stacklevel=3)
+
+    def check(self, *, strict: bool, evaluates: bool) -> list[str]:
+        """Refuses a graph that is not the step, or else returns notes of that."""
+        faults = [*self.omissions, *self.lost_work]
+        if evaluates and self.eval_fault:
+            faults.append(self.eval_fault)
+        if strict and faults:
+            raise LossyExportError(faults)
+        return [f"note: {each}" for each in faults]
 
 
 def translate(
@@ -75,7 +85,8 @@ def translate(
     for key, texts in (OMISSIONS, trace.omissions), (TRAINING_ONLY, lacking):
         if texts:
             model.metadata_props[key] = json.dumps(texts)
-    return Translation(model, trace.omissions, eval_fault)
+    lost_work = sorted(tracer.lessons.lost_work)
+    return Translation(model, trace.omissions, lost_work, eval_fault)
 
 
 def insist_on_batch(model: ir.Model, size: int) -> None:
@@ -128,7 +139,9 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
     # Assumptions and batch norms were results only to stay in the trace.
     del model.graph.outputs[len(trace.outputs) + len(trace.written) :]
     draw_other_masks(model.graph, program.exported_program.graph)
-    mark_autocast(model.graph, program.exported_program.graph)
+    mark_autocast(
+        model.graph, program.exported_program.graph, trace.program.graph
+    )
     _name_batch(model.graph)
     return model
 
@@ -136,7 +149,7 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
 def _add_evaluation(
     tracer: Tracer, training: Trace, graph: ir.Graph, outputs: list[str]
 ) -> tuple[list[str], str]:
-    """Returns the outputs that stay as in training, and a warning of that or "".
+    """Returns the outputs that stay as in training, and a sentence on that or "".
 
     Adds the metrics that only eval mode has to `outputs`.
     """
@@ -172,7 +185,7 @@ def _add_evaluation(
         cause = f"the module's eval mode cannot be exported: {error}"
         warned, lacking = names, []
     fault = (
-        f"--eval and --predict compute the outputs {warned} as training "
+        f"evaluation would compute the outputs {warned} as training "
         f"does, apart from dropout and batch norm, because {cause}"
     )
     return warned + lacking, fault if warned else ""

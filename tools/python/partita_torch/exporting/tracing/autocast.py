@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Marks the nodes of regions in which a module switches autocast off."""
+"""Marks the nodes that are to stay in fp32, as without autocast."""
 
 import contextlib
 import sys
@@ -16,6 +16,8 @@ import torch.fx.traceback
 from ..nodes import fx_name
 
 _KEY = "partita.autocast"
+# Only these operators lose accuracy by a run's precision.
+_PRODUCTS = "Conv ConvTranspose Einsum Gemm GRU LSTM MatMul RNN".split()
 
 
 class _Regions:
@@ -96,13 +98,33 @@ def annotating_autocast(module: torch.nn.Module) -> Iterator[None]:
         yield
 
 
-def mark_autocast(graph: ir.Graph, source: torch.fx.Graph) -> None:
-    """Copies the annotations to the ONNX nodes made from `source`."""
-    names = {
-        node.name
-        for node in source.nodes
-        if node.meta.get("custom", {}).get(_KEY) == "off"
+@contextlib.contextmanager
+def outside_of_autocast() -> Iterator[None]:
+    """Annotates the FX nodes of the block that lie in no region of their own."""
+    with (
+        torch.fx.traceback.annotate({_KEY: "outside"}),
+        torch.fx.traceback.preserve_node_meta(),
+    ):
+        yield
+
+
+def mark_autocast(
+    graph: ir.Graph, source: torch.fx.Graph, traced: torch.fx.Graph
+) -> None:
+    """Copies the annotations to the ONNX nodes made from `source`.
+
+    That is the decomposition of `traced`, which still has the regions.
+    """
+    marks = {
+        node.name: node.meta.get("custom", {}).get(_KEY) for node in source.nodes
     }
+    has_region = "on" in marks.values() or any(
+        node.target is torch.ops.higher_order.wrap_with_autocast
+        for node in traced.nodes
+    )
     for node in graph:
-        if fx_name(node) in names and node.op_type != "Constant":
+        mark = marks.get(fx_name(node))
+        is_outside = mark == "outside" and node.op_type in _PRODUCTS
+        is_off = mark == "off" and node.op_type != "Constant"
+        if is_off or (is_outside and has_region):
             node.metadata_props[_KEY] = "off"

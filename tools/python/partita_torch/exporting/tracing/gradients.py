@@ -7,7 +7,6 @@ autograd would not record an operation, the trace gets a detach.
 """
 
 import contextlib
-import warnings
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
@@ -16,6 +15,7 @@ import torch
 import torch.utils.checkpoint
 from torch.multiprocessing.reductions import StorageWeakRef
 
+from ..lessons import Lessons
 from ..torch_internals import (
     DisableTorchFunction,
     is_fwd_grad_enabled,
@@ -152,21 +152,45 @@ def _keeping_gradient(tensor: torch.Tensor) -> Iterator[None]:
         tensor.copy_(tensor.detach() + zero)
 
 
-def plain_checkpoints() -> contextlib.AbstractContextManager[object]:
+class _TrainedOperands(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
+    """Finds whether any call of a block gets a tensor that is to be trained."""
+
+    are_found = False
+
+    def __torch_function__(
+        self,
+        function: Callable[..., Any],
+        types: object,
+        args: tuple[Any, ...] = (),
+        kwargs: dict[str, Any] | None = None,
+    ) -> Any:
+        if not torch.compiler.is_dynamo_compiling():
+            with DisableTorchFunction():
+                self.are_found |= any(
+                    torch.is_tensor(each) and each.requires_grad
+                    for each in tree_leaves((args, kwargs))
+                )
+        return function(*args, **kwargs or {})
+
+
+def plain_checkpoints(
+    lessons: Lessons,
+) -> contextlib.AbstractContextManager[object]:
     """Makes reentrant checkpoints call their block, not hide it in no_grad."""
 
     def call(block: Callable[..., Any], _keep_rng: bool, *args: Any) -> Any:
         tracked = any(torch.is_tensor(x) and x.requires_grad for x in args)
         if tracked or not torch.is_grad_enabled():
             return block(*args)
-        warnings.warn(
-            "no input of a checkpoint with use_reentrant=True requires a "
-            "gradient, so its block is not trained, as in PyTorch; pass "
-            "use_reentrant=False to train it",
-            stacklevel=1,
-        )
-        with torch.no_grad():
-            return block(*args)
+        with torch.no_grad(), _TrainedOperands() as trained:
+            result = block(*args)
+        if trained.are_found:
+            lessons.lost_work.add(
+                "no input of a checkpoint with use_reentrant=True requires a "
+                "gradient, so its block is not trained, as in PyTorch; pass "
+                "use_reentrant=False to train it"
+            )
+        return result
 
     function = torch.utils.checkpoint.CheckpointFunction
     return mock.patch.object(function, "apply", call)

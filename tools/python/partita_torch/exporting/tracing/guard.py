@@ -9,7 +9,6 @@ import contextlib
 import random
 import re
 import types
-import warnings
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
@@ -30,6 +29,7 @@ _TENSOR_HOOKS = "_backward_hooks", "_post_accumulate_grad_hooks"
 _MODULE_HOOKS = "_backward_hooks", "_backward_pre_hooks"
 _UNSEEDED = "a generator without a seed"
 _MOST_NAMED = 4
+_COLLECTIVES = "torch.distributed.distributed_c10d"
 
 
 def find_hooks(root: torch.nn.Module) -> Iterator[str]:
@@ -90,6 +90,13 @@ class CallGuard(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
                 f"the step calls backward(){at_caller()}; return the loss "
                 "instead, since Partita takes the gradients and the optimizer's "
                 "step"
+            )
+        # PyTorch would trace it as an operator, past `ddp.without_collectives`.
+        if getattr(function, "__module__", "") == _COLLECTIVES:
+            raise InputError(
+                f"the step calls a collective of torch.distributed{at_caller()}, "
+                "but it has the whole batch, and its metrics are those of all "
+                "processes. Remove that call, and any factor of the world size"
             )
         if args and is_in_place(function, kwargs):
             # The tracer has put its own kind in place of all that it follows.
@@ -153,12 +160,13 @@ class Watch:
     def has_changes(self) -> bool:
         return bool(_changes(self.start, SnapshotWithIterators(self._roots)))
 
-    def judge(self, call: Callable[[], object]) -> list[str]:
+    def judge(self, call: Callable[[], object], logs: set[str]) -> list[str]:
         """Returns the omissions of a step that changes Python's state.
 
         A cache or a record of an activation does no harm. It shows in that a
         second call traces the same formula, and changes no number again.
-        `call` takes a step and returns its formula.
+        `call` takes a step and returns its formula. `logs` gets a sentence for
+        each list that the step appends numbers to.
         """
         first, once = call(), SnapshotWithIterators(self._roots)
         try:
@@ -174,7 +182,7 @@ class Watch:
         if not paths and not is_repeated:
             paths = _changes(self.start, once)
         if not paths:
-            _warn_of_logs(once, twice)
+            logs.update(_find_logs(once, twice))
         paths = paths[:_MOST_NAMED]
         if not paths:
             return []
@@ -191,7 +199,7 @@ def _changes(before: Snapshot, after: Snapshot) -> list[str]:
     return [x for x in after.changes_since(before) if "_flat_weight" not in x]
 
 
-def _warn_of_logs(once: Snapshot, twice: Snapshot) -> None:
+def _find_logs(once: Snapshot, twice: Snapshot) -> Iterator[str]:
     """Numbers that a step appends are a log, unlike a record of activations."""
     added = (
         path
@@ -199,11 +207,10 @@ def _warn_of_logs(once: Snapshot, twice: Snapshot) -> None:
         if path not in once.values and not getattr(each, "ndim", 0)
     )
     for name in sorted({x.rpartition("[")[0] for x in added} - {""}):
-        warnings.warn(
+        yield (
             f"the step adds to '{name}', which a compiled step does not; "
             'train() returns the losses as "history", and on_step_end= '
-            "takes a function that logs",
-            stacklevel=2,
+            "takes a function that logs"
         )
 
 
