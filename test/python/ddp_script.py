@@ -51,6 +51,7 @@ def train(model, loader, optimizer, scheduler, **others):
         loader,
         optimizer=optimizer,
         scheduler=scheduler,
+        scheduler_interval="step",
         search="off",
         **options | others,
     )

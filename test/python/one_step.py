@@ -101,9 +101,9 @@ def widened(tensor):
     return tensor.double() if tensor.is_floating_point() else tensor
 
 
-def expect_step(module, x, labels, *flags, tolerance=2e-3, run_flags=()):
+def expect_step(module, x, labels, *flags, tolerance=2e-3, run_flags=(), **options):
     """Checks the loss and the gradients against those in fp64."""
-    export_scored(module, x, labels, dynamic_batch=False, dropout=False)
+    export_scored(module, x, labels, dynamic_batch=False, dropout=False, **options)
     write_arrays(x=x, labels=labels)
     take_step(len(x), *flags, run_flags=run_flags)
     twin = copy.deepcopy(module)._apply(widened)

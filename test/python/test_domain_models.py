@@ -24,9 +24,9 @@ class Call(nn.Module):
         return self.function(self.net, x)
 
 
-def expect_classes(module, x, labels, plan, target):
+def expect_classes(module, x, labels, plan, target, **options):
     flags = *DOMAIN_PLANS[plan].split(), "--target", target
-    expect_step(module, x, labels, *flags)
+    expect_step(module, x, labels, *flags, **options)
 
 
 def monai_model(name):
@@ -50,15 +50,16 @@ def monai_model(name):
     )
 
 
-def expect_monai(name, plan, target):
+def expect_monai(name, plan, target, **options):
     shape = 1, 1, 32, 16, 16
     x, labels = torch.randn(shape), torch.randint(3, shape)
-    expect_classes(monai_model(name), x, labels, plan, target)
+    expect_classes(monai_model(name), x, labels, plan, target, **options)
 
 
 @pytest.mark.parametrize("plan, target", sampled("rows-cpu"))
 def test_dynunet(plan, target):
-    expect_monai("dynunet", plan, target)
+    # Its loss needs the further heads, which eval mode lacks.
+    expect_monai("dynunet", plan, target, strict=False)
 
 
 @pytest.mark.parametrize("plan, target", sampled())

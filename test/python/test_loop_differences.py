@@ -14,7 +14,8 @@ import numpy as np
 import pytest
 import torch
 import transformers
-from harness import tiny_config
+from harness import export as export_checkpoint
+from harness import save_model, tiny_config
 from partita_torch import InputError, export
 from partita_torch.devices.host import Placement
 from partita_torch.exporting.pipeline.modes import enter_training
@@ -34,6 +35,7 @@ from torch import nn, optim
 from torch.nn import functional as F
 from torch.optim import lr_scheduler
 from torch.utils.data import DataLoader, IterableDataset, get_worker_info
+from transformers.models.llama.modeling_llama import LlamaMLP
 
 OF_LOADER = dict(batch=None, no_shuffle=None, rehearse=False)
 
@@ -290,3 +292,14 @@ def test_assignments_in_other_files_reach_the_workers(monkeypatch):
     for name in "late_rows", "late_settings":
         del sys.modules[name]
     assert pickle.loads(file.getvalue())["data"][3] == 11
+
+
+def test_the_export_command_names_its_own_way_out(monkeypatch):
+    def noisy(self, x):
+        return x * np.random.rand()
+
+    save_model()
+    monkeypatch.setattr(LlamaMLP, "forward", noisy)
+    said = export_checkpoint(status=1)
+    assert "random numbers" in said and "Pass --no-strict" in said
+    assert "note: the random numbers" in export_checkpoint("--no-strict")

@@ -17,7 +17,7 @@ from .commands.flags import (
     size,
 )
 from .commands.train_request import SUMMARY
-from .errors import InputError, RehearsalError, summary
+from .errors import InputError, LossyExportError, RehearsalError, summary
 from .text.findings import DataFaults
 
 
@@ -35,6 +35,11 @@ def _add_export_flags(parser: argparse.ArgumentParser) -> None:
         type=int,
         default=0,
         help="seed for initializing a new head (default 0)",
+    )
+    add(
+        "--no-strict",
+        action="store_true",
+        help="accept a model that does something that the exported graph omits",
     )
     add_model_flags(parser)
     parser.set_defaults(run=preparation.export_model)
@@ -111,6 +116,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     except ModuleNotFoundError as error:
         message = f"{error}; install Partita with the extra 'hub'"
+    except LossyExportError as error:
+        message = str(LossyExportError(error.faults, "--no-strict"))
     except (DataFaults, RehearsalError) as error:
         message = str(error)
     except (InputError, OSError, UnicodeError, MemoryError) as error:

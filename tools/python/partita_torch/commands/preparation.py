@@ -113,6 +113,7 @@ def export_model(flags: argparse.Namespace) -> str:
             input_names=list(inputs),
             dropout=not flags.no_dropout,
             dynamic_batch=not flags.batch and not vision,
+            strict=not flags.no_strict,
             metadata=metadata,
             stored={n: place_of(t, flags.output) for n, t in places.items()},
         )
