@@ -6,8 +6,8 @@ import onnx
 import onnxruntime
 import pytest
 import torch
-from harness import run, write_arrays
-from one_step import Scored, expect_step, export_scored, take_step
+from harness import run
+from one_step import Scored, expect_step, export_scored
 from partita_torch import InputError, export
 from torch import nn
 from torch.nn import functional
@@ -110,12 +110,12 @@ def test_a_refused_model_is_not_computed():
         export(Branch(3, 3), torch.ones(2, 3), "model.onnx")
 
 
-def test_likely_mistakes_get_a_warning():
+def test_a_norm_of_one_value_is_refused():
     net = nn.Sequential(nn.AdaptiveAvgPool2d(1), nn.BatchNorm2d(2))
     x = torch.randint(2, (1, 2, 4, 4))
     export_scored(Scored(net, lambda p, y: (p - y).mean()), x / 1, x / 1)
-    write_arrays(x=x.byte(), labels=x.byte())
-    said = take_step(1)
+    command = "partita compile model.onnx --loss output:loss --batch 1 -o train"
+    said = run(command, status=1)
     assert "batch norm sees one value of each channel" in said
 
 
