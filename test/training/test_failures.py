@@ -9,10 +9,13 @@
 import json
 import os
 import random
+import re
 import signal
+import subprocess
 import time
 from pathlib import Path
 
+import pytest
 import torch
 from resumable import (
     ADAMW,
@@ -190,6 +193,34 @@ def test_mishaps(h):
     check_signals()
     check_truncated_data(x)
     check_kills(10)
+
+
+# The disk is full from the first metrics until the run has warned twice.
+FULL_FOR_A_WHILE = """
+mount -t tmpfs -o size=16m tmpfs disk
+./train --data data --threads 1 --steps 100000000 --metrics disk/metrics.jsonl \\
+  --tensorboard disk/events --save saved > log 2>&1 &
+while kill -0 $! && ! [ -s disk/metrics.jsonl ]; do sleep 0.01; done
+cat /dev/zero > disk/junk
+while kill -0 $! && [ $(grep -c 'cannot write' log) -lt 2 ]; do sleep 0.01; done
+rm disk/junk
+kill $!; wait $!; echo "exit $?"
+cat log; cp disk/metrics.jsonl .
+"""
+
+
+@forms("cpu")
+def test_metrics_wait_for_room(h):
+    mount = "unshare -rm mount -t tmpfs tmpfs .".split()
+    if subprocess.run(mount, check=False).returncode:
+        pytest.skip("cannot mount a small disk")
+    write_network()
+    h.compile(ADAMW)
+    Path("disk").mkdir()
+    said = run("unshare", "-rm", "sh", "-c", FULL_FOR_A_WHILE)
+    expect_text(said, "exit 143", "training goes on")
+    last = int(re.search(r"after step (\d+)", said)[1])
+    assert metric("step") == list(range(1, last + 1))
 
 
 @forms(full="cpu-plans")

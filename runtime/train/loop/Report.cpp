@@ -17,11 +17,12 @@
 
 #include <nlohmann/json.hpp>
 
-#include <cerrno>
+#include <algorithm>
 #include <cinttypes>
 #include <cmath>
 #include <cstdlib>
 #include <cstring>
+#include <fcntl.h>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
@@ -33,14 +34,10 @@ using namespace partita;
 // Metrics
 //===----------------------------------------------------------------------===//
 
-Metrics::Metrics(const Options &options, std::int64_t done)
-    : options(options), file(nullptr, std::fclose) {
+Metrics::Metrics(const Options &options, std::int64_t done) : options(options) {
   if (!options.metrics.empty()) {
     restoreFolderOf(options.metrics);
-    file.reset(std::fopen(options.metrics.c_str(), done > 0 ? "a" : "w"));
-    if (!file)
-      throw Error("cannot create '" + options.metrics +
-                  "': " + std::strerror(errno));
+    file.emplace(options.metrics, done > 0 ? O_APPEND : O_TRUNC);
   }
   if (options.trains())
     rewind(done);
@@ -52,17 +49,34 @@ void Metrics::rewind(std::int64_t done) {
   std::error_code ignored;
   if (!std::filesystem::is_regular_file(options.metrics, ignored))
     return;
+  constexpr std::string_view kStep = "{\"step\":";
+  auto isLater = [&](const std::string &text) {
+    return text.rfind(kStep, 0) == 0 &&
+           std::strtoll(&text[kStep.size()], nullptr, 10) > done;
+  };
+  std::deque<std::string> &waiting = file->waiting;
+  waiting.erase(std::find_if(waiting.begin(), waiting.end(), isLater),
+                waiting.end());
   std::ifstream lines(options.metrics);
   std::uintmax_t kept = 0;
   // A last line without its end is that of a process that was killed.
   for (std::string text; std::getline(lines, text) && !lines.eof();
        kept += text.size() + 1) {
-    constexpr std::string_view kStep = "{\"step\":";
-    if (text.rfind(kStep, 0) == 0 &&
-        std::strtoll(&text[kStep.size()], nullptr, 10) > done)
+    if (isLater(text)) {
+      waiting.clear();
       break;
+    }
+    if (text.rfind(kStep, 0) == 0)
+      ending.clear();
+    else
+      ending.push_back(text);
   }
   std::filesystem::resize_file(options.metrics, kept, ignored);
+}
+
+void Metrics::plot(const std::string &tag, std::int64_t step, double value) {
+  if (board)
+    points.push_back({tag, step, value});
 }
 
 void Metrics::add(Json &figures, const std::string &key, const std::string &tag,
@@ -70,23 +84,43 @@ void Metrics::add(Json &figures, const std::string &key, const std::string &tag,
   if (!value)
     return;
   figures[key] = *value;
-  if (board)
-    board->scalar(tag, step, *value);
+  plot(tag, step, *value);
+}
+
+/// Another plan or thread count rounds differently.
+static bool agreeUpToRounding(const Json &a, const Json &b) {
+  if (a.is_number() && b.is_number_float())
+    return std::abs(a.get<double>() - b.get<double>()) <=
+           1e-5 * std::abs(a.get<double>());
+  if (!a.is_structured() || a.type() != b.type())
+    return dumpJson(a) == dumpJson(b);
+  return std::equal(a.begin(), a.end(), b.begin(), b.end(), agreeUpToRounding);
+}
+
+bool Metrics::isRepetition(const Json &figures) const {
+  // The first key says what kind of line it is.
+  const std::string kind = figures.begin().key();
+  for (auto text = ending.rbegin(); text != ending.rend(); ++text)
+    if (Json earlier; !parseJson(*text, earlier) && earlier.contains(kind))
+      return kind == "training_seconds" || agreeUpToRounding(earlier, figures);
+  return false;
 }
 
 void Metrics::line(Json figures) {
-  if (board)
+  const std::vector<Point> plotted = std::exchange(points, {});
+  if (isRepetition(figures))
+    return;
+  if (board) {
+    for (const Point &point : plotted)
+      board->scalar(point.tag, point.step, point.value);
     board->flush();
+  }
   if (!file)
     return;
   for (Json &figure : figures)
     if (figure.is_number_float())
       figure = roundedJson(figure, 9);
-  std::string text = dumpJson(figures) + '\n';
-  // Flushed, so that a reader sees every step of a run that is still going.
-  if (std::fputs(text.c_str(), file.get()) < 0 || std::fflush(file.get()) != 0)
-    throw Error("cannot write '" + options.metrics +
-                "': " + std::strerror(errno));
+  file->append(dumpJson(figures) + '\n');
 }
 
 /// True for the keys of a step's line, and for those by which readers of the
@@ -102,6 +136,7 @@ static bool isReservedKey(std::string_view key) {
 }
 
 void Metrics::step(const Step &step) {
+  ending.clear();
   if (!file && !board)
     return;
   Json figures = {{"step", step.step}, {"epoch", step.epoch}};
@@ -131,9 +166,8 @@ void Metrics::addByClass(Json &figures, const std::string &name,
   Json byClass = Json::array();
   for (std::size_t c = 0; c < scores.size(); ++c) {
     byClass.push_back(roundedJson(scores[c], 9));
-    if (board && !std::isnan(scores[c]))
-      board->scalar("eval_" + name + "/class_" + std::to_string(c), step,
-                    scores[c]);
+    if (!std::isnan(scores[c]))
+      plot("eval_" + name + "/class_" + std::to_string(c), step, scores[c]);
   }
   figures["eval_" + name + "_by_class"] = byClass;
 }

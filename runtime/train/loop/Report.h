@@ -16,6 +16,7 @@
 
 #include "base/Routes.h"
 #include "io/Json.h"
+#include "io/LogFile.h"
 #include "train/job/StepPlan.h"
 #include "train/metrics/Scores.h"
 #include "train/metrics/TensorBoard.h"
@@ -78,6 +79,10 @@ public:
 
 private:
   void line(Json figures);
+  /// True if an earlier start has logged the same after the present step.
+  bool isRepetition(const Json &figures) const;
+  /// Adds a scalar to those that TensorBoard gets with the next line.
+  void plot(const std::string &tag, std::int64_t step, double value);
 
   /// Adds a figure that may be absent to a line, and to TensorBoard.
   void add(Json &figures, const std::string &key, const std::string &tag,
@@ -87,7 +92,16 @@ private:
 
   const Options &options;
   std::unique_ptr<TensorBoardWriter> board;
-  std::unique_ptr<std::FILE, int (*)(std::FILE *)> file;
+  std::optional<LogFile> file;
+  struct Point {
+    std::string tag;
+    std::int64_t step;
+    double value;
+  };
+  std::vector<Point> points;
+  /// Until this start has taken a step, these are the lines that the file has
+  /// after that of its last step.
+  std::vector<std::string> ending;
 };
 
 /// The figures at the end of training, all measured.

@@ -17,9 +17,8 @@
 #include "io/File.h"
 
 #include <algorithm>
-#include <cerrno>
 #include <chrono>
-#include <cstring>
+#include <fcntl.h>
 #include <filesystem>
 
 using namespace partita;
@@ -85,18 +84,18 @@ std::string nextName(const std::string &folder) {
          ".partita";
 }
 
+std::string newFileIn(const std::string &folder) {
+  makeFolder(folder);
+  return joinPath(folder, nextName(folder));
+}
+
 } // namespace tfevents
 } // namespace
 
 TensorBoardWriter::TensorBoardWriter(const std::string &folder,
                                      std::int64_t firstStep)
-    : path(joinPath(folder, tfevents::nextName(folder))),
-      file(nullptr, std::fclose) {
+    : file(tfevents::newFileIn(folder), O_EXCL) {
   using namespace tfevents;
-  makeFolder(folder);
-  file.reset(std::fopen(path.c_str(), "wx"));
-  if (!file)
-    failed();
   writeEvent(0, kFileVersion, "brain.Event:2");
   // Also in a fresh run: TensorBoard takes only the second start for a restart.
   writeEvent(firstStep, kSessionLog,
@@ -119,17 +118,11 @@ void TensorBoardWriter::writeEvent(std::int64_t step, int field,
   std::string event = key(kWallTime, kFixed64) + fixed(wallTime()) +
                       key(kStep, kVarint) + varint(step) +
                       delimited(field, content);
-  std::string record =
+  events +=
       withChecksum(fixed<std::uint64_t>(event.size())) + withChecksum(event);
-  if (std::fwrite(record.data(), record.size(), 1, file.get()) != 1)
-    failed();
 }
 
 void TensorBoardWriter::flush() {
-  if (std::fflush(file.get()) != 0)
-    failed();
-}
-
-void TensorBoardWriter::failed() const {
-  throw Error("cannot write '" + path + "': " + std::strerror(errno));
+  if (!events.empty())
+    file.append(std::exchange(events, {}));
 }

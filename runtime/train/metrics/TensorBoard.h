@@ -8,9 +8,9 @@
 #ifndef PARTITA_RUNTIME_TRAIN_METRICS_TENSORBOARD_H
 #define PARTITA_RUNTIME_TRAIN_METRICS_TENSORBOARD_H
 
+#include "io/LogFile.h"
+
 #include <cstdint>
-#include <cstdio>
-#include <memory>
 #include <string>
 #include <string_view>
 
@@ -28,10 +28,10 @@ public:
 
 private:
   void writeEvent(std::int64_t step, int field, std::string_view content);
-  [[noreturn]] void failed() const;
 
-  std::string path;
-  std::unique_ptr<std::FILE, int (*)(std::FILE *)> file;
+  LogFile file;
+  /// These events have yet to be flushed.
+  std::string events;
 };
 
 } // namespace partita
