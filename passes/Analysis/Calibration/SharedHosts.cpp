@@ -70,7 +70,10 @@ std::optional<GroupFault> completeHosts(Machine &machine) {
               "cards with 'devices', and give each further host groups and a "
               "name of its own",
               group.nodes, group.host)};
-    std::vector<size_t> &members = hosts[group.host];
+    // As in DNS, case does not matter. The first spelling stands for all.
+    std::vector<size_t> &members = hosts[llvm::StringRef(group.host).lower()];
+    if (!members.empty())
+      group.host = machine.groups[members.front()].host;
     if (!members.empty() && members.back() + 1 != index)
       return GroupFault{
           index,

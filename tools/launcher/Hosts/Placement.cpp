@@ -28,8 +28,9 @@ std::string parseHosts(llvm::StringRef text, HostList &hosts) {
         (item.split(':').second.trim().getAsInteger(10, slots) || slots < 1 ||
          slots > plan::kMaxRanks))
       return "a positive number of ranks after ':', such as a:2,b:2";
-    auto same = llvm::find_if(
-        hosts, [&](const HostSlots &host) { return host.name == name; });
+    auto same = llvm::find_if(hosts, [&](const HostSlots &host) {
+      return name.equals_insensitive(host.name);
+    });
     if (same == hosts.end())
       hosts.push_back({name.str(), slots, int64_t(hosts.size())});
     else
@@ -91,7 +92,7 @@ static std::vector<int64_t> devicesOfHost(const cost::Machine &machine,
 static std::string checkOrder(const cost::Machine &machine,
                               const std::string &name, int64_t first) {
   auto isNamed = [&](const cost::DeviceGroup &group) {
-    return group.host == name;
+    return llvm::StringRef(group.host).equals_insensitive(name);
   };
   const cost::DeviceGroup &taken =
       machine.groups[cost::placeOf(machine, first).group];
