@@ -126,7 +126,8 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
                         {"model_weights", identity.modelWeights},
                         {"start_weights", identity.startWeights},
                         {"data", identity.data},
-                        {"evaluation", identity.evaluation}};
+                        {"evaluation", identity.evaluation},
+                        {"revision", identity.revision}};
   if (index.hasReplicas())
     root["gossip"] = {{"plan", index.gossipPlan},
                       {"updates", state.updatesOfReplicas}};
@@ -239,6 +240,8 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
                       string(identity, "start_weights"),
                       strings(memberOf(identity, "data")),
                       string(identity, "evaluation")};
+    if (identity.contains("revision"))
+      index.identity.revision = count(identity, "revision");
   }
   index.isRescue = root.contains("rescue");
   if (root.contains("own_data")) {

@@ -132,6 +132,11 @@ struct RunIdentity {
   static constexpr const char *kOfCentres = "centres:";
   /// A digest of the data and the metric with which `bestValue` was measured.
   std::string evaluation;
+  /// A release raises this if it exports models, prepares data or records
+  /// settings differently, so that its own changes are not taken for the
+  /// user's.
+  static constexpr std::int64_t kRevision = 1;
+  std::int64_t revision = 0;
 };
 
 struct CheckpointIndex {

@@ -102,7 +102,8 @@ def test_lora_goes_from_the_hub_and_back():
     expect_logits(tuned.float(), 1e-2, "again.npy")
 
     export_result("torch", "exact.safetensors")
-    assert "are rounded to the model's bf16" in start_from("exact.safetensors")
+    said = start_from("exact.safetensors", status=1)
+    assert "rounded to the model's bf16" in said and "--frozen-type fp32" in said
 
     shutil.move("hub", "elsewhere")
     assert "--copy-weights" in run("partita lint model.onnx", status=1)

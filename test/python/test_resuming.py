@@ -173,8 +173,21 @@ def test_a_restart_keeps_the_inputs_of_the_earlier_run(call):
     (second,) = {*(RUN / "inputs").iterdir()} - {first}
     assert (first / "Layers.onnx").exists()
     # This call has other weights than the run knows, and so its own export.
-    call(Layers(), epochs=2, run_dir=RUN)
+    with pytest.raises(RuntimeError, match="initial weights are not those"):
+        call(Layers(), epochs=2, run_dir=RUN)
+    call(Layers(), epochs=2, run_dir=RUN, resume=RUN / "checkpoints")
     assert first.exists() and not second.exists()
+
+
+def test_a_run_that_a_callback_has_changed_refuses_other_calls(call):
+    start = Layers()
+    options = dict(run_dir=RUN, on_epoch_end=failing_after(0))
+    call(copy.deepcopy(start), epochs=2, **options)
+    with pytest.raises(InputError, match="restart=True"):
+        call(Layers(), **options)
+    with pytest.raises(RuntimeError, match=reword("--lr was")):
+        call(copy.deepcopy(start), lr=0.2, **options)
+    assert call(start, **options)["step"] == 9
 
 
 def test_a_callback_that_changes_nothing_costs_one_digest(call, monkeypatch):

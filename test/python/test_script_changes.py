@@ -214,7 +214,7 @@ def test_another_rate_begins_anew_and_names_the_run(capsys):
         train(copy.deepcopy(module), data, "mse", on_epoch_end=fail, **options)
     result = train(module, data, "mse", lr=0.05, **options)
     assert result["run_dir"] == "Layers-2.run"
-    assert "run_dir='Layers.run' resumes it" in capsys.readouterr().out
+    assert "resume='Layers.run/checkpoints'" in capsys.readouterr().out
 
 
 def test_what_a_step_cannot_follow_is_refused():

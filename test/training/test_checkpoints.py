@@ -153,7 +153,9 @@ def test_other_program(h):
     h.compile(ADAMW)
     train("--steps 5 --checkpoint c")
     h.compile(f"{ADAMW} --batch 4")
-    said = train("--epochs 3 --checkpoint c --resume auto")
+    said = train("--epochs 3 --checkpoint c --resume auto", status=1)
+    expect_text(said, "the batch size was 6", "--resume c")
+    said = train("--epochs 3 --checkpoint c --resume c")
     expect_text(said, "the batch size was 6")
     # 21 samples are left of the second epoch.
     assert metric("epoch")[5:] == [2] * 5 + [3] * 6

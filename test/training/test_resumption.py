@@ -4,14 +4,16 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""A resume continues the same run, or says how it differs."""
+"""A resume continues the same run, unless it is told to continue another."""
 
+import json
 import re
 import shutil
 from pathlib import Path
 
 import numpy as np
 import torch
+import xxhash
 from resumable import expect_same_state, mpirun, newest, remove
 from safetensors.torch import load_file, save_file
 from torch import nn
@@ -63,7 +65,7 @@ def test_rate(h):
         said = h.start(f"--steps {steps} --checkpoint run --resume auto")
         assert metric("lr")[-1] == 2e-5 and "--lr was" not in said, said
         assert "the run keeps --lr=2e-05" in said, said
-    said = h.start("--steps 4 --checkpoint run --resume auto --lr 0.5")
+    said = h.start("--steps 4 --checkpoint run --resume run --lr 0.5")
     expect_text(said, "--lr was 2e-05 in the checkpoint and is 0.5 now")
     # A rate that is named counts, even if it is the default.
     build(h, "--lr 0.01")
@@ -124,8 +126,9 @@ def test_start_and_data(h):
         assert not remarks(h.start(f"--steps 2 --resume run {flags}"))
     h.launcher = mpirun(2).split()
     expect_text(
-        h.start("--resume run --weights other.safetensors --quiet"),
-        "warning: the weights of 'other.safetensors' are not those",
+        h.start("--resume run --weights other.safetensors --quiet", status=1),
+        "the weights of 'other.safetensors' are not those",
+        "leave out --weights",
     )
     h.launcher = []
     labels[11] += 1 - 2 * (labels[11] == 2).long()
@@ -138,8 +141,115 @@ def test_start_and_data(h):
     build(h)
     expect_text(
         h.start("--steps 2 --resume run"),
-        "warning: the model's initial weights are not those",
+        "note: the model's initial weights are not those",
     )
+
+
+OWN = "--checkpoint run --resume auto"
+
+
+def expect_refusal(h, flags, difference):
+    """The run is refused, finished or not, and keeps its files."""
+    files = [Path("metrics.jsonl"), *Path("run").glob("step-*/*")]
+    before = [each.read_bytes() for each in files]
+    for steps in 2, 9:
+        said = h.start(f"{OWN} --steps {steps} {flags}", status=1)
+        expect_text(said, difference, "--restart", "--resume run")
+    assert [each.read_bytes() for each in files] == before
+
+
+@forms("cpu")
+def test_a_run_continues_only_itself(h):
+    write_model()
+    x, labels = write_samples()
+    build(h)
+    h.start(f"{OWN} --steps 1 --lr 0.125")
+    # Neither a spelling nor a default that is spelled out makes another run.
+    h.start(f"{OWN} --steps 2 --lr 1.25e-1 --seed 0 --lr-schedule constant")
+    expect_refusal(h, "--lr 0.5", "--lr was 0.125")
+    expect_refusal(h, "--seed 1", "--seed was")
+    write_data(x=x + 1, labels=labels)
+    expect_refusal(h, "", "the training data differs")
+    expect_text(h.start(f"{OWN} --epochs 0 --eval"), "evaluation")
+    write_data(x=x, labels=labels)
+    write_model(seed=1)
+    build(h, "--ranks 2 --weight-decay 0.1")
+    expect_refusal(h, "", "initial weights are not those")
+    expect_refusal(h, "", "--weight-decay was")
+    # What has been accepted once is the run's own.
+    h.start("--checkpoint run --resume run --steps 3")
+    h.start(f"{OWN} --steps 4")
+    assert metric("step") == [1, 2, 3, 4]
+
+
+@forms("cpu")
+def test_a_longer_table_is_the_same_run(h):
+    write_model()
+    write_samples()
+    build(h)
+    table, flag = Path("rates.csv"), "--schedule-table rates.csv"
+    table.write_text("step,lr\n1,0.5\n")
+    h.start(f"{OWN} --steps 2 {flag}")
+    for rows in "1,0.25", "1,0.5\n2,0.25":
+        table.write_text(f"step,lr\n{rows}\n")
+        expect_refusal(h, flag, "--schedule-table was")
+    table.write_text("step,lr\n1,0.5\n3,0.25\n")
+    h.start(f"{OWN} --steps 3 {flag}")
+    assert metric("lr") == [0.5, 0.5, 0.25]
+
+
+@forms("cpu")
+def test_a_release_may_read_an_input_differently(h):
+    write_model()
+    x, labels = write_samples()
+    build(h)
+    h.start(f"{OWN} --steps 2")
+    file = newest("run") / "index.json"
+    index = json.loads(file.read_text())
+    del index["checksum"], index["identity"]["revision"]
+    index["identity"]["data"]["x"] = index["identity"]["settings"]["graph"] = "0"
+    text = json.dumps(index, separators=(",", ":"))
+    index["checksum"] = xxhash.xxh3_64_hexdigest(text.encode())
+    file.write_text(json.dumps(index))
+    write_data(x=x[:8], labels=labels[:8])
+    expect_refusal(h, "", "the training data differs")
+    write_data(x=x, labels=labels)
+    expect_refusal(h, "--lr 0.5", "--lr was")
+    h.start(f"{OWN} --steps 3")
+    assert metric("step") == [1, 2, 3]
+
+
+@forms("cpu")
+def test_a_repeated_run_logs_nothing_twice(h):
+    write_model()
+    x, labels = write_samples()
+    build(h)
+    flags = f"{OWN} --steps 4 --eval-every 2"
+    h.start(flags)
+    logged = Path("metrics.jsonl").read_text()
+    h.start(flags)
+    assert Path("metrics.jsonl").read_text() == logged
+    np.savez("other.npz", x=x, labels=(labels + 1) % 3)
+    h.start(f"{flags} --eval-data other.npz")
+    assert metric("eval_after_step") == [2, 4, 4]
+
+
+@forms("cpu")
+def test_early_stopping_needs_held_out_data(h):
+    write_model()
+    x, labels = write_samples()
+    build(h)
+    flags = "--steps 2 --eval-every 1 --early-stopping 1"
+    expect_text(h.start(flags, status=1), "--eval-data", "--validation-split")
+    h.start(f"{flags} --eval-data data")
+    # A subset of the same size and with the same labels is held out.
+    remove("data")
+    for subset, values in ("train", x), ("val", -x):
+        Path("data", subset).mkdir(parents=True)
+        np.save(f"data/{subset}/x.npy", values)
+        np.save(f"data/{subset}/labels.npy", labels)
+    h.start(flags)
+    assert metric("eval_after_step") == [1, 2]
 
 
 @forms("cpu")

@@ -148,6 +148,8 @@ def test_coming_and_going(h):
         train("--steps 9 --resume c", "./exact"), "from the shared parameters"
     )
     remove("c/sites")
+    said = train("--steps 9 --checkpoint c --resume auto", "./r3", status=1)
+    expect_text(said, "no replica finds its state", "--resume c")
     expect_text(
         train("--steps 9 --resume c", "./r3"), "from the shared parameters"
     )

@@ -40,6 +40,8 @@ With --keep-best, these results are those of the best step.
 SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
 The same command then resumes, as does partita train --config RUN/config.yaml.
 partita export RUN writes the result so far, and --restart starts over.
+Other data, weights or settings are refused; --resume RUN/checkpoints continues
+with them on purpose.
 
 If srun, torchrun or a Kubernetes job starts this command several times, these
 copies join into one run.
@@ -267,8 +269,9 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
   frontend::Model model =
       readModel(context, line.operands[0], compiler.options);
   if (model.module && training.resumesRolesByStorage(*model.module)) {
-    training.warn("the run goes on training all initializers and nothing else, "
-                  "as it began; --restart trains what layers use as weights");
+    training.say("note",
+                 "the run goes on training all initializers and nothing else, "
+                 "as it began; --restart trains what layers use as weights");
     compiler.options.import.findsWeightsByStorage = true;
     model = readModel(context, line.operands[0], compiler.options);
   }

@@ -44,6 +44,36 @@ openSharedCheckpoint(RankContext &run) {
   }
 }
 
+/// No replica of a checkpoint of DiLoCo has found its state. Another kind of
+/// plan could not use that anyway, but the same kind has lost files.
+static void acceptSharedParameters(RankContext &run) {
+  const Job &job = run.job;
+  const auto &files = job.checkpoints.resumed->index.state.siteFiles;
+  const bool couldContinue =
+      hasOuterStep(run.program) &&
+      int(files.front().size()) * countReplicas(run.program) ==
+          run.program.ranks();
+  if (couldContinue && job.options.resume == "auto" && job.plan &&
+      job.plan->first < job.plan->last) {
+    if (run.isFirst())
+      run.job.findings["resumption"] = "refused";
+    throw AgreedError(
+        "no replica finds its state of step " +
+        std::to_string(job.plan->first) +
+        ", so the run would lose the outer momentum and what the replicas have "
+        "not sent yet; use the hosts, the --site-dir and the --zero that it "
+        "had, "
+        "or go on from the shared parameters with --resume " +
+        job.options.checkpoint);
+  }
+  if (run.isFirst())
+    std::fprintf(
+        stderr,
+        "note: no replica of the checkpoint continues, because the plan "
+        "has changed or its files are not in --site-dir; the run starts "
+        "from the shared parameters, without their momentum\n");
+}
+
 void partita::loadCheckpoint(RankContext &run) {
   const Program &program = run.program;
   RunCheckpoints &checkpoints = run.job.checkpoints;
@@ -72,13 +102,8 @@ void partita::loadCheckpoint(RankContext &run) {
   }
   if (!hasReplicas)
     run.state.updatesOfReplicas.clear();
-  if (!std::exchange(run.state.siteFiles, {}).empty() && !hasReplicas &&
-      run.isFirst())
-    std::fprintf(
-        stderr,
-        "note: no replica of the checkpoint continues, because the plan "
-        "has changed or its files are not in --site-dir; the run starts "
-        "from the shared parameters, without their momentum\n");
+  if (!std::exchange(run.state.siteFiles, {}).empty() && !hasReplicas)
+    acceptSharedParameters(run);
 
   // For each variable: whether the files have it, and whether a rank without a
   // reader needs it.

@@ -112,6 +112,7 @@ RunIdentity partita::identifyRun(const Entries &entries, const Options &options,
                                  const DataSet &evaluation) {
   const Program &program = entries.first;
   RunIdentity identity;
+  identity.revision = RunIdentity::kRevision;
   identity.lr = options.lr;
   identity.settings = {program.settings.begin(), program.settings.end()};
   // The weights have these names, of which there may be thousands.

@@ -83,11 +83,29 @@ void Job::openInputs(const std::string &serverName,
                                     "end; give another as --eval-data");
     if (evaluation.samples == 0)
       throw Error(evaluation.name + " has no samples to evaluate");
-    if (choosesBlindly && evaluation.allSamples() == training.allSamples())
-      evaluation.notes.emplace_back(
-          "the best step is chosen on --data; unless that has a subset val, "
-          "this is the training data, so give --eval-data or "
-          "--validation-split");
+    // A subset val may have the size of the training data. Those are opened
+    // again, because augmentation would change their digest.
+    auto isTrainingData = [&] {
+      if (evaluation.allSamples() != training.allSamples())
+        return false;
+      if (source.evalPath.empty())
+        return true;
+      const DataSet plain =
+          openForEntries(entries,
+                         {program, options.data, options.seed, /*trains=*/false,
+                          /*withLabels=*/true,
+                          /*predicts=*/options.asksForMetrics},
+                         server);
+      return digestOfData(entries[plain.entry], plain) ==
+             digestOfData(entries[evaluation.entry], evaluation);
+    };
+    // A run that has begun so goes on.
+    if (choosesBlindly && options.patience > 0 && !checkpoints.resumed &&
+        !source.synthetic && isTrainingData())
+      throw Error(
+          "--early-stopping would judge by the training data " + training.name +
+          ", on which a model also improves while it overfits; give "
+          "--eval-data, or hold out a share with --validation-split 0.1");
   }
   if (options.debugCollectives) {
     std::string certificate =
@@ -172,8 +190,12 @@ void Job::describe(const std::string &digests) {
   const std::optional<Checkpoint> &resumed = checkpoints.resumed;
   ModelValues model(program, *values);
   model.adoptDigests(digests);
-  if (const WeightsFile *chosen = values->chosenFile())
+  if (const WeightsFile *chosen = values->chosenFile()) {
     model.check(*chosen);
+    // A run that has begun without some of it goes on so.
+    if (!resumed)
+      model.requireAllOf(*chosen);
+  }
   const WeightsFile *stored =
       checkpoints.reader ? checkpoints.reader->parameters.get() : nullptr;
   if (stored)
@@ -200,23 +222,19 @@ void Job::describe(const std::string &digests) {
     index.identity.data = {{"--own-data", own->digest()}};
   if (const OwnData *own = ownersOf(evaluation); own && options.tracksBest())
     index.identity.evaluation = own->digest() + options.bestMetric.name;
-  if (!scheduleTable.idleColumns.empty())
-    std::fprintf(
-        stderr,
-        "warning: no trained parameter follows %s of --schedule-table\n",
-        quoteNames(scheduleTable.idleColumns).c_str());
-  if (!scheduleTable.digest.empty())
-    index.identity.settings[kScheduleTableFlag] =
-        "a table with the checksum " + scheduleTable.digest;
+  describeSchedule(scheduleTable, index.identity);
   if (!resumed)
     return;
   hasStartWeights =
       index.identity.startWeights == resumed->index.identity.startWeights;
-  resumption = compareRuns(*resumed, index, options);
-  if (isFinished() && !resumed->index.isRescue)
-    refuseChanges(*resumed, resumption, options);
-  for (const std::string &warning : resumption.warnings)
-    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+  resumption =
+      compareRuns(*resumed, index, options, scheduleTable, ownersOf(training));
+  if (std::string refusal = refusalOf(*resumed, resumption, options,
+                                      isFinished() && !resumed->index.isRescue);
+      !refusal.empty()) {
+    findings["resumption"] = "refused";
+    throw Error(refusal);
+  }
 }
 
 /// A resumed run numbers its classes as it began.

@@ -175,7 +175,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
                o.keep, 0);
   line.text("--resume", "DIR",
             "continue from the newest intact checkpoint in DIR; auto: from "
-            "that of --checkpoint, if it has one",
+            "that of --checkpoint, if it has one, and only with the same data, "
+            "initial weights and settings",
             o.resume)
       .naming(Path::input,
               [](const std::string &given) { return given == "auto"; })
@@ -184,7 +185,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.choice(
       "--if-finished", {"note", "refuse"},
       "what to do if a resumed run has no step left, but its data or training "
-      "options have changed (default note; for partita train, refuse)",
+      "options have changed (default: refuse under --resume auto and "
+      "for partita train, else note)",
       o.ifFinished);
   line.choice(
       "--snapshots", {"auto", "shared", "first", "off"},

@@ -65,7 +65,8 @@ struct Options {
 
   std::string checkpoint, resume;
   /// "note" or "refuse": what becomes of changes to a run without steps left.
-  std::string ifFinished = "note";
+  /// If it is empty, `resume` decides, as it does for an unfinished run.
+  std::string ifFinished;
   /// Steps between checkpoints; 0: the seconds count.
   std::int64_t checkpointSteps = 0;
   /// If the time is not given, it follows from what a checkpoint costs.

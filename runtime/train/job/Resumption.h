@@ -10,6 +10,8 @@
 
 #include "checkpoint/Store.h"
 #include "train/job/Options.h"
+#include "train/job/OwnData.h"
+#include "train/job/ScheduleTable.h"
 
 namespace partita {
 
@@ -17,10 +19,11 @@ namespace partita {
 struct Resumption {
   /// The ways in which the run now differs from the checkpoint's.
   std::vector<std::string> notes;
-  /// What the user has given, but the resumed run does not use.
-  std::vector<std::string> warnings;
-  /// Those of both that would change what further steps compute.
+  /// Those of them that make it another run. Its length, its hosts and its plan
+  /// do not.
   std::vector<std::string> changes;
+  /// Those that only change rounding, and that other devices may bring about.
+  std::vector<std::string> roundings;
   /// False if the checkpoint's best evaluation is no measure for this run.
   bool keepsBest = true;
 };
@@ -30,15 +33,22 @@ struct Resumption {
 void continueOptions(Options &options, const CheckpointIndex &before,
                      const Program &program);
 
+/// Adds a --schedule-table to the settings of a run, if it has one.
+void describeSchedule(const ScheduleTable &table, RunIdentity &identity);
+
 /// Compares a run with the checkpoint that it resumes, and gives `now` what it
 /// inherits from that: its start weights, and whatever it does not measure.
+/// `own` is null without --own-data. Throws `Error` if --weights has others
+/// than the run started from.
 Resumption compareRuns(const Checkpoint &resumed, CheckpointIndex &now,
-                       const Options &options);
+                       const Options &options, const ScheduleTable &table,
+                       const OwnData *own);
 
-/// Throws `Error` if --if-finished refuses the changes to a run that has no
-/// step left.
-void refuseChanges(const Checkpoint &finished, const Resumption &resumption,
-                   const Options &options);
+/// Returns the error for a start that would continue another run than its own
+/// without being told to, and "" otherwise. --resume DIR tells it to, and
+/// --resume auto does not.
+std::string refusalOf(const Checkpoint &resumed, const Resumption &resumption,
+                      const Options &options, bool isFinished);
 
 } // namespace partita
 

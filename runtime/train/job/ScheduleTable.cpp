@@ -75,13 +75,20 @@ ScheduleTable::ScheduleTable(const std::string &path,
     throw Error(where + ", line " + std::to_string(number) + ": " +
                 error.what());
   }
-  Digest ofValues;
-  for (const auto &[name, changes] : columns)
-    if (!changes.empty()) {
-      ofValues.add(name);
-      ofValues.add(changes.data(), changes.size() * sizeof(changes[0]));
-    }
-  digest = ofValues.str();
+}
+
+std::string ScheduleTable::digestUpTo(std::int64_t step) const {
+  Digest digest;
+  for (const auto &[name, changes] : columns) {
+    auto later = std::upper_bound(changes.begin(), changes.end(),
+                                  std::pair(step, HUGE_VAL));
+    if (later == changes.begin())
+      continue;
+    digest.add(name);
+    digest.add(changes.data(),
+               std::size_t(later - changes.begin()) * sizeof(changes[0]));
+  }
+  return digest.str();
 }
 
 void ScheduleTable::readHeader(const std::vector<std::string> &cells,
@@ -91,7 +98,6 @@ void ScheduleTable::readHeader(const std::vector<std::string> &cells,
     if (std::size_t dot = name.find('.');
         dot != std::string::npos && known.size() > 2 &&
         !std::count(known.begin(), known.end(), "lr" + name.substr(dot))) {
-      idleColumns.push_back(name);
       columns.emplace_back();
       continue;
     }

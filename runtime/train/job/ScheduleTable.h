@@ -22,6 +22,8 @@ namespace partita {
 
 /// Under this name, the settings of a checkpoint have the digest of its table.
 inline constexpr char kScheduleTableFlag[] = "--schedule-table";
+/// Under this one, they have the step of its last row.
+inline constexpr char kScheduleEndSetting[] = "schedule-table-end";
 
 class ScheduleTable {
 public:
@@ -31,10 +33,10 @@ public:
 
   /// Returns the values of a step, which counts from 1.
   std::map<std::string, double> rowOf(std::int64_t step) const;
-  /// This is empty without a file.
-  std::string digest;
-  /// No trained parameter is in the groups of these columns.
-  std::vector<std::string> idleColumns;
+  /// Identifies the rows up to `step`.
+  std::string digestUpTo(std::int64_t step) const;
+  /// The step of the last row, which is 0 without a file.
+  std::int64_t end() const { return lastStep; }
 
 private:
   struct Column {

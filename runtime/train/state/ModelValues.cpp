@@ -12,8 +12,10 @@
 #include "base/Replicas.h"
 #include "base/Tile.h"
 #include "io/Digest.h"
+#include "io/Settings.h"
 
 #include <algorithm>
+#include <cstring>
 #include <sstream>
 
 using namespace partita;
@@ -68,7 +70,23 @@ bool ModelValues::areEqual(const StoredValue &a,
                digestOf(a, variable) == digestOf(*b, variable));
 }
 
-void ModelValues::warnOfRounding(const WeightsFile &file) {
+/// True if `type` holds each element of `value` exactly.
+static bool fitsExactly(const StoredValue &value, DType type) {
+  bool fits = true;
+  std::vector<std::byte> narrow;
+  value.stream(DType::f32, [&](const std::byte *data, std::size_t bytes) {
+    if (!fits)
+      return;
+    const auto count = std::int64_t(bytes / sizeof(float));
+    narrow.resize(count * sizeOf(type));
+    const ArrayView piece{DType::f32, {count}, data, bytes};
+    fits = piece.read(0, count, type, narrow.data()) == count &&
+           std::memcmp(floatsOf(narrow, type).data(), data, bytes) == 0;
+  });
+  return fits;
+}
+
+void ModelValues::refuseRounding(const WeightsFile &file) {
   for (const Variable &variable : program.variables) {
     std::optional<StoredValue> given = file.find(variable),
                                own = start.ownValueOf(variable);
@@ -78,15 +96,16 @@ void ModelValues::warnOfRounding(const WeightsFile &file) {
         sizeOf(variable.tensor.type) != 2 ||
         own->array.type != variable.tensor.type ||
         given->array.type == variable.tensor.type ||
-        areEqual(*given, own, variable))
+        fitsExactly(*given, variable.tensor.type))
       continue;
-    std::fprintf(
-        stderr,
-        "warning: frozen weights of '%s', such as '%s', are rounded to "
-        "the model's %s; compile with --frozen-type fp32 to keep them\n",
-        file.path().c_str(), variable.tensor.name.c_str(),
-        nameOf(variable.tensor.type));
-    return;
+    const std::string type = nameOf(variable.tensor.type);
+    throw Error("frozen weights of '" + file.path() + "', such as '" +
+                variable.tensor.name + "', would be rounded to the model's " +
+                type +
+                "; compile with --frozen-type fp32 to keep them, or with "
+                "--frozen-type " +
+                (variable.tensor.type == DType::bf16 ? "bf16" : "fp16") +
+                " to round them");
   }
 }
 
@@ -116,17 +135,20 @@ void ModelValues::check(const WeightsFile &file) {
         given && variable->isFolded && !areEqual(*given, value, *variable))
       throw Error(describeFoldedMisfit(file.path(), nameInFiles(*variable)));
   }
-  warnOfRounding(file);
   for (const std::string &note : file.notes())
     std::fprintf(stderr, "note: %s\n", note.c_str());
+}
+
+void ModelValues::requireAllOf(const WeightsFile &file) {
+  if (settingOf(program, "--frozen-type").empty())
+    refuseRounding(file);
+  // No result depends on the counter of a batch norm.
   for (const std::string &name : program.lostBuffers)
-    if (file.has(name))
-      std::fprintf(
-          stderr,
-          "warning: the buffer '%s' of '%s' is neither loaded nor saved, "
-          "because the export has folded it into constants; export the "
-          "model with partita_torch.export\n",
-          name.c_str(), file.path().c_str());
+    if (file.has(name) && name.find("num_batches_tracked") == std::string::npos)
+      throw Error("the buffer '" + name + "' of '" + file.path() +
+                  "' cannot be loaded, because the export has folded it into "
+                  "constants; export the model with partita_torch.export, or "
+                  "remove the buffer from the file to keep the model's values");
 }
 
 std::string ModelValues::digestOfModel(Getter get) {

@@ -29,8 +29,11 @@ public:
 
   /// Throws `Error` if `file` cannot give the model the state that it
   /// describes: it relies on other frozen weights, or changes what the program
-  /// has folded. Warns of tensors that the program cannot load.
+  /// has folded.
   void check(const WeightsFile &file);
+  /// Throws `Error` if the program would round a tensor of `file` unasked, or
+  /// cannot load one.
+  void requireAllOf(const WeightsFile &file);
 
   /// Identifies what the run starts from if it resumes nothing.
   std::string startDigest() { return digestOfModel(&StartValues::valueOf); }
@@ -51,7 +54,7 @@ private:
                               const Variable &variable);
   bool areEqual(const StoredValue &a, const std::optional<StoredValue> &b,
                 const Variable &variable);
-  void warnOfRounding(const WeightsFile &file);
+  void refuseRounding(const WeightsFile &file);
   std::string digestOfModel(Getter get);
   bool omitsFrozen(const std::string &saveFrozen) const;
 

@@ -141,6 +141,18 @@ def resumes_on_other_nodes():
     expect_unbroken(saved + 5)
 
 
+def finds_a_newer_checkpoint():
+    """Copy 0 has no checkpoint, and the other node has one."""
+    with Pods() as pods:
+        flags = "--checkpoint", "own-disk", "--steps"
+        for job in pods.copies([1, 0], *flags, 3):
+            job.ends()
+        first, second = pods.copies([0, 1], *flags, 5)
+        first.ends(1, "has a checkpoint of step 3")
+        second.ends(1)
+        assert not list(Path("own-disk").glob("step-*"))
+
+
 def names_the_copy_at_fault():
     with Pods() as pods:
         for others, flags, message in (

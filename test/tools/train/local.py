@@ -294,6 +294,7 @@ def tensorboard():
     expect_metrics()
     # As after a crash, the events reach beyond the checkpoint.
     shutil.rmtree("board/checkpoints/step-000000300")
+    flags += ["--resume", "board/checkpoints"]
     train(*flags, "--steps", 200, "--lr", 0.1, run="board")
     assert metric("step", "board") == list(range(1, 201))
     expect_metrics()

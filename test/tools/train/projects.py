@@ -198,6 +198,21 @@ def results():
     assert step_of("run/earlier/2/trained.onnx") == 2
 
 
+def other_runs():
+    first = "--checkpoint", "store", "--lr", 0.1
+    train(*first, "--steps", 2, run="owner")
+    before = contents("store")
+    other = *first, "--lr", 0.5, "--steps", 9
+    refuse(*other, run="sweep", saying="on purpose with --resume store")
+    assert contents("store") == before
+    train(*first, "--steps", 3, run="pod", saying="resumed")
+    train(*other, "--resume", "store", run="pod", saying="--lr was 0.1")
+    # The config does not accept the next change too.
+    again = "train", "--config", "pod/config.yaml", "--steps", 10
+    assert "--lr was 0.5" in partita(*again, "--lr", 0.2, code=1)
+    partita(*again)
+
+
 def configs():
     os.mkdir("project")
     for name in "net.onnx", "net.data":
@@ -249,7 +264,8 @@ def random_sequences():
                     step + draws.randint(1, 9),
                     draws.choice([0.01, 0.02]),
                 )
-                train("--steps", step, "--lr", rate, run=run)
+                own = "--resume", run / "checkpoints"
+                train("--steps", step, "--lr", rate, *own, run=run)
             elif action == "repeat":
                 train(*same, run=run)
             elif action == "restart":

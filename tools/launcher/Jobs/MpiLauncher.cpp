@@ -120,7 +120,7 @@ private:
     fs::remove(
         followLinks(training.programFlags.find("--status").value_or("")));
   }
-  void warnOfCheckpointsElsewhere();
+  void refuseCheckpointsElsewhere();
 
   const Training &training;
   const RunDirectory &directory;
@@ -158,12 +158,13 @@ MpiLauncher::MpiLauncher(const Training &training, const RunDirectory &run)
             withAbsolutePaths(training.programFlags), run, remote);
   for (const HostSlots &host : training.hosts)
     staging.checkInputs(connectionTo(host));
-  if (remote.areCopies && !training.beginsAnew)
-    warnOfCheckpointsElsewhere();
+  if (remote.areCopies && !training.beginsAnew &&
+      training.programFlags.find("--resume") == "auto")
+    refuseCheckpointsElsewhere();
 }
 
 /// Without a shared disk, a requeued job may have another host for copy 0.
-void MpiLauncher::warnOfCheckpointsElsewhere() {
+void MpiLauncher::refuseCheckpointsElsewhere() {
   std::string folder = training.programFlags.find("--checkpoint").value_or("");
   int64_t own = stepOfNewestCheckpoint(folder);
   for (const HostSlots &host : llvm::drop_begin(training.hosts)) {
@@ -171,12 +172,14 @@ void MpiLauncher::warnOfCheckpointsElsewhere() {
         connectionTo(host).ask("cd \"$OLDPWD\" && cd -- " + shellQuote(folder) +
                                " && ls -d step-*[0-9] | tail -n 1; true");
     if (int64_t step = 0; namesStep(newest, step) && step > own)
-      training.warn(llvm::formatv("host {0} has a checkpoint of step {1} in "
-                                  "'{2}', but only those on this host "
-                                  "are used, so the run starts after step {3}; "
-                                  "put --checkpoint on a disk "
-                                  "or in a bucket that all nodes have",
-                                  host.name, step, folder, own));
+      throw Error(
+          llvm::formatv(
+              "host {0} has a checkpoint of step {1} in '{2}', but only those "
+              "on this host are used, so the run would start after step {3}; "
+              "copy it here, and put --checkpoint on a disk or in a bucket "
+              "that all nodes have. If it is an earlier run's, move it away",
+              host.name, step, folder, own)
+              .str());
   }
 }
 
@@ -432,6 +435,10 @@ Ending MpiLauncher::runJob(const HostList &placement,
   // The directory of the checkpoints is a path of this machine.
   if (compiled.mixing().spansSites && !flags.find("--site-dir"))
     flags.set({"--site-dir", kRemoteSites});
+  // The run's own checkpoints are no input to copy: rank 0 has them already.
+  const bool namesOwn = resumesOwnFolder(flags);
+  if (namesOwn)
+    flags.set({"--resume", "auto"});
   newcomer = std::exchange(returnedHost, "");
   signalled = {};
   fs::remove(directory.mirrorMark());
@@ -454,6 +461,8 @@ Ending MpiLauncher::runJob(const HostList &placement,
                                     "/outputs to this host");
       mirror.emplace(first, flags, directory).begin(flags);
     }
+    if (namesOwn)
+      flags.set({"--resume", flags.find("--checkpoint").value_or("")});
     for (const HostSlots &host : placement)
       cluster.prepareStart(host, directory.program(), flags.words());
     record(placement, asGiven, /*isOpen=*/true);

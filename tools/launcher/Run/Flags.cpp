@@ -9,6 +9,7 @@
 #include "runtime/train/job/Outputs.h"
 #include "tools/launcher/Run/RunDirectory.h"
 #include "llvm/ADT/STLExtras.h"
+#include <filesystem>
 
 namespace partita::launch {
 
@@ -97,6 +98,14 @@ Flags withAbsolutePaths(Flags flags) {
     if (flag.isInput() || flag.isOutput())
       flag.value = absolutePath(flag.value);
   return flags;
+}
+
+bool resumesOwnFolder(const Flags &flags) {
+  const std::string resumed = flags.find("--resume").value_or("auto");
+  std::error_code ignored;
+  return resumed != "auto" &&
+         std::filesystem::equivalent(
+             resumed, flags.find("--checkpoint").value_or(""), ignored);
 }
 
 void prepareOutputs(const Flags &flags) {

@@ -56,6 +56,10 @@ std::string checkProgramFlags(const Flags &flags, const std::string &target);
 /// Returns the flags with each path from the root.
 Flags withAbsolutePaths(Flags flags);
 
+/// True if --resume names the directory of --checkpoint, as it does to continue
+/// a run that has changed.
+bool resumesOwnFolder(const Flags &flags);
+
 /// Creates the output directories. Throws `Error` if one of the outputs cannot
 /// be written.
 void prepareOutputs(const Flags &flags);

@@ -16,7 +16,7 @@
 //    (findResult). What is exported from that names its step.
 // 5. It can be renamed, and a copy of it is another run (DirectoryIdentity).
 //
-// The program adds that a finished run refuses changes, and that a resumed one
+// The program adds that a run continues only itself, and that a resumed one
 // names the options that it keeps; see runtime/train/job/Resumption.h.
 //
 //===----------------------------------------------------------------------===//

@@ -65,6 +65,7 @@ struct Status {
     unbalanced = stringOrEmpty(memberOf(json, "unbalanced"));
     entries = stringOrEmpty(memberOf(json, "entries"));
     hasRightKernels = stringOrEmpty(memberOf(json, "kernels")) == "right";
+    isOtherRun = stringOrEmpty(memberOf(json, "resumption")) == "refused";
     isRescueUnfit = stringOrEmpty(memberOf(json, "rescue")) == "unfit";
     message = stringOrEmpty(memberOf(json, "message"));
     step = integerOf(memberOf(json, "step")).value_or(0);
@@ -72,7 +73,7 @@ struct Status {
 
   std::string outcome, message, unbalanced, entries;
   int64_t step = 0;
-  bool hasRightKernels = false, isRescueUnfit = false;
+  bool hasRightKernels = false, isRescueUnfit = false, isOtherRun = false;
 };
 
 /// Returns the mean seconds of a step in the last job of a run, or 0.
@@ -236,6 +237,9 @@ void Supervisor::prepareStart() {
     if (std::exchange(flag.value, place) != place)
       movedInputs.push_back(flag);
   }
+  // Changes are accepted for this start, and not for all that use its config.
+  if (resumesOwnFolder(flags))
+    movedInputs.set({"--resume", "auto"});
   start.setAsideProgram();
 }
 
@@ -483,15 +487,17 @@ int Supervisor::runWithRestarts() {
     if (status.outcome == "paused")
       return kPaused;
     // --resume DIR holds only until this run has a checkpoint of its own.
-    if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints) {
+    if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints)
       flags.set({"--resume", "auto"});
-      // A job that fails after its last step may be repeated with fewer
-      // replicas.
-      flags.set({"--if-finished", "note"});
-    }
+    // The replicas' states may be lost with their hosts, and the run must
+    // recover unattended.
+    if (compiled.isDiloco() && start.isAccepted() &&
+        flags.find("--resume") == "auto" &&
+        !listCheckpoints(pathOf("--checkpoint")).empty())
+      flags.set({"--resume", pathOf("--checkpoint"), Path::input});
     if (std::string reason = adapt(placement, compiled, ending, status, fault);
         !reason.empty()) {
-      training.warn("planning again, because " + reason);
+      training.say("note", "planning again, because " + reason);
       hadFailedEarly = false;
       continue;
     }
@@ -505,6 +511,9 @@ int Supervisor::runWithRestarts() {
       // Ranks on other hosts cannot reach the caller's file.
       if (!training.hosts.empty())
         reportToCaller(status.message);
+      if (status.isOtherRun && !training.hosts.empty())
+        training.say("note", "on this host, that is --resume " +
+                                 pathOf("--checkpoint"));
       return kFailure;
     }
     // On a cluster, a signal to the ranks alone means that a host shuts down.

@@ -55,6 +55,8 @@ class Call:
         self._notes = Notes()
         # This is true once the call goes on from what a callback has changed.
         self._continues = False
+        # This is true once the run is known to be the one that the call means.
+        self._is_own_run = script.options.get("resume", "auto") != "auto"
         # The run had done so many steps when it last met an unseen shape.
         self._unseen_after = -1
 
@@ -71,6 +73,8 @@ class Call:
                 export, chosen = self._export()
             if not resumed:
                 reader_checks.check_place(script)
+            else:
+                self._is_own_run |= self._identity_of(export).vouches_for(resumed)
             is_current = self._has_finished(resumed)
             export = self._prepare(export, resumed)
             run = run or cleanup.enter_context(Run.create(export.file.stem))
@@ -93,7 +97,7 @@ class Call:
                         inspection.commit()
                         if has_ended or not inspection.following:
                             break
-                self._continues = True
+                self._continues = self._is_own_run = True
                 export = inspection.following or self._export_again(run)
             self._identity_of(export).remember_seed(seed)
             reader_checks.remember_data(script)
@@ -182,7 +186,7 @@ class Call:
             self._notes.changes = CHANGES + secrets.token_hex(4)
         _FOLLOWED[script.module] = self._notes.changes
         if objects:
-            if options.get("resume", "auto") != "auto" and any(
+            if self._resumes_another(resumed) and any(
                 x.prior_updates for x in objects.groups
             ):
                 raise InputError(
@@ -200,6 +204,14 @@ class Call:
                 script.say(rehearse_updates(export, objects))
             script.say(rehearse_step(export, None if resumed else objects))
         return export
+
+    def _resumes_another(self, run: Run | None) -> bool:
+        """True if `resume` names other checkpoints than those of `run`."""
+        options = self._script.options
+        if (named := options.get("resume", "auto")) == "auto":
+            return False
+        own = run and run.checkpoint_folder(options.get("checkpoint"))
+        return not own or Path(named).resolve() != own.resolve()
 
     def _catch_up(self, export: Export, run: Run, checkpoint: Path) -> Export:
         """Repeats in a new process what the run's callbacks have changed."""
@@ -274,7 +286,12 @@ class Call:
         own = (run.directory / "config.yaml").resolve()
         if self._config and Path(self._config).resolve() == own:
             options["config"] = own
+        folder = options.get("checkpoint")
         if self._continues:
-            dropped += ["restart", "resume"]
+            dropped.append("restart")
+        names_none = options.get("resume", "auto") == "auto"
+        if self._is_own_run and (self._continues or names_none):
+            saved = run.last_checkpoint(folder)
+            options["resume"] = run.checkpoint_folder(folder) if saved else "auto"
             options["if_finished"] = "note"
         return {k: x for k, x in options.items() if k not in dropped}

@@ -142,8 +142,11 @@ class Notes:
                 and noted == call.digest_of_keywords(graph)
             )
         )
-        known = self.start, self.result, self.first.get("start")
-        return is_same and weights in known
+        return is_same and self.knows(weights)
+
+    def knows(self, weights: str) -> bool:
+        """True if the run began with these weights, or has last handed them out."""
+        return weights in (self.start, self.result, self.first.get("start"))
 
 
 _STORED = [x.name for x in dataclasses.fields(Notes) if x.name[0] != "_"]

@@ -11,10 +11,11 @@ from typing import Any
 
 from ..digests import digest_of_weights
 from ..driver import Resolved
+from ..errors import InputError
 from ..rehearsal.passes import digest_of_code
 from .export import Export
 from .notes import CallFacts, Notes
-from .runs import Run
+from .runs import Run, index_of
 
 # This has the seed of each module's last run.
 _SEEDS: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
@@ -59,6 +60,7 @@ class Identity:
         for run in runs:
             run.wait_until_idle()
             if "run_dir" in export.options or not run.is_finished():
+                self._refuse_other_weights(run)
                 return run
         for run in Run.all_of(export.file.stem):
             graphs = run.notes.graph, run.notes.first.get("graph")
@@ -70,9 +72,41 @@ class Identity:
                 export.script.say(
                     f"note: the unfinished run '{run.directory}' has other "
                     "weights, data or options, so a new one begins; "
-                    f"run_dir='{run.directory}' resumes it"
+                    f"run_dir='{run.directory}' with "
+                    f"resume='{run.checkpoint_folder()}' continues it"
                 )
         return None
+
+    def vouches_for(self, run: Run) -> bool:
+        """True if the run is this call's, though its program may look otherwise.
+
+        That is so after a callback's change, and with another `max_length`. In
+        all other cases the program decides.
+        """
+        notes = run.notes
+        may_differ = bool(notes.changes) or notes.graph != self.export.graph
+        return may_differ and self._is_call_of(run)
+
+    def _refuse_other_weights(self, run: Run) -> None:
+        """The program does this, unless a callback has changed the weights."""
+        options = self.export.options
+        folder = options.get("checkpoint")
+        checkpoint = run.last_checkpoint(folder)
+        if (
+            not (checkpoint and run.notes.changes)
+            or options.get("restart")
+            or "weights" in options
+            or options.get("resume", "auto") != "auto"
+            or index_of(checkpoint).get("identity", {}).get("model_weights")
+            or run.notes.knows(self.export.weights)
+        ):
+            return
+        raise InputError(
+            f"the module's weights are neither as the run '{run.directory}' began "
+            "nor as it ended; start anew with restart=True or another run_dir, or "
+            "continue that run on purpose with "
+            f"resume='{run.checkpoint_folder(folder)}'"
+        )
 
     def choose_seed(self, run: Run) -> int:
         """A module that is trained again gets another order and other draws."""
@@ -89,13 +123,14 @@ class Identity:
     def remember_seed(self, seed: int) -> None:
         _SEEDS[self.export.script.module] = seed
 
-    def _has_begun(self, run: Run) -> bool:
+    def _is_call_of(self, run: Run) -> bool:
         notes, objects = run.notes, self.export.script.objects
-        return (
-            notes.match(self._facts)
-            and (objects.belongs_to(run) if objects else not notes.optimizer)
-            and not run.is_finished()
+        return notes.match(self._facts) and (
+            objects.belongs_to(run) if objects else not notes.optimizer
         )
+
+    def _has_begun(self, run: Run) -> bool:
+        return self._is_call_of(run) and not run.is_finished()
 
     @functools.cached_property
     def _facts(self) -> CallFacts:

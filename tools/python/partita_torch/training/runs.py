@@ -63,11 +63,12 @@ class Run:
     def is_finished(self) -> bool:
         return Status.read(self.directory / "status.json").outcome == "finished"
 
-    def checkpoints(self, folder: Any = None) -> list[Path]:
+    def checkpoint_folder(self, folder: Any = None) -> Path:
         """`folder` is that of the option `checkpoint`, if it is given."""
-        steps = Path(folder or self.directory / "checkpoints").glob(
-            "step-*[0-9]"
-        )
+        return Path(folder or self.directory / "checkpoints")
+
+    def checkpoints(self, folder: Any = None) -> list[Path]:
+        steps = self.checkpoint_folder(folder).glob("step-*[0-9]")
         # In a bucket, a killed run may leave a folder without a valid index.
         return [each for each in steps if read_record(each / "index.json")]
 
