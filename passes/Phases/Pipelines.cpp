@@ -222,6 +222,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   gradients.optimizer = options.optimizer;
   gradients.lr = options.lr.value_or(PipelineOptions::kDefaultLr);
   gradients.groups = options.groups;
+  gradients.mayLackGradients = options.mayLackGradients;
   gradients.clipNorm = options.clipNorm.value_or(0);
   // Small gradients are 0 in fp16, which has few exponents.
   if (options.precision == Precision::fp16)

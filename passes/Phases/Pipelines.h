@@ -74,6 +74,9 @@ struct PipelineOptions : planner::SearchOptions {
   std::vector<std::string> lossTerms;
   /// Refuse a loss that is always 0, with which a program can only predict.
   bool mustLearn = false;
+  /// True if the model's exporter may have dropped a detach or the rule of a
+  /// gradient.
+  bool mayLackGradients = false;
   /// The model result the loss is taken of; empty: the first.
   std::string output;
   OutputKind outputKind = OutputKind::automatic;

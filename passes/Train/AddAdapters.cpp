@@ -441,11 +441,14 @@ private:
         return each.second.own || each.second.head || each.second.hasAllParts();
       });
       Location unknown = UnknownLoc::get(&getContext());
-      (isUseless ? emitError(unknown) : emitWarning(unknown))
-          << "--lora names only some of the projections that are fused in '"
-          << weight.getSymName()
-          << "', so that rule does not reach the experts; add --lora "
-          << part.split(".*.").second.split('.').first << "=RANK";
+      InFlightDiagnostic report =
+          isUseless ? emitError(unknown) : emitRemark(unknown);
+      report << "--lora names only some of the projections that are fused in '"
+             << weight.getSymName()
+             << "', so that rule does not reach the experts";
+      report.attachNote() << "add --lora "
+                          << part.split(".*.").second.split('.').first
+                          << "=RANK";
       return failure(isUseless);
     }
     return success();
@@ -469,11 +472,11 @@ private:
     if (llvm::all_of(weights, [](VariableOp each) {
           return each.getRole() == Role::parameter && belongsToHead(each);
         })) {
-      emitWarning(UnknownLoc::get(&getContext()))
-          << "--lora '" << text
-          << "' matches only the head, which is trained in full; to adapt it "
-             "instead, add --freeze '"
-          << rule.pattern << "'";
+      (emitRemark(UnknownLoc::get(&getContext()))
+       << "--lora '" << text
+       << "' matches only the head, which is trained in full")
+              .attachNote()
+          << "to adapt it instead, add --freeze '" << rule.pattern << "'";
       return success();
     }
     llvm::erase_if(weights, [](VariableOp each) {
@@ -498,9 +501,9 @@ private:
     InFlightDiagnostic report =
         isUseless
             ? refuse()
-            : emitWarning(UnknownLoc::get(&getContext()),
-                          "--lora '" + text + "' leaves " +
-                              Twine(obstacles.size()) + " weight(s) frozen: ");
+            : emitRemark(UnknownLoc::get(&getContext()),
+                         "--lora '" + text + "' leaves " +
+                             Twine(obstacles.size()) + " weight(s) frozen: ");
     report << obstacles.front();
     report.attachNote()
         << "linear layers, embeddings and convolutions without groups take "

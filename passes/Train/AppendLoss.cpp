@@ -310,9 +310,10 @@ private:
       if (further.empty())
         metrics.emplace_back(resultName(eval, i), output);
       else
-        emitWarning(eval.getLoc())
-            << "output '" << resultName(eval, i)
-            << "' is left out of the evaluation: it needs the input '"
+        (emitRemark(eval.getLoc()) << "output '" << resultName(eval, i)
+                                   << "' is left out of the evaluation")
+                .attachNote()
+            << "it needs the input '"
             << nameOfInput(cast<BlockArgument>(further.front()))
             << "', which neither the loss nor a prediction reads";
     }
@@ -358,11 +359,11 @@ private:
       if (isMetric(predict, i) || feedsLoss(i))
         continue;
       // At the location, because the operation would print the function.
-      emitWarning(predict.getLoc())
-          << "output '" << resultName(predict, i) << "' with type " << type
-          << " is left out of predictions: its first dimension is not the "
-             "batch of "
-          << *batch << " samples";
+      (emitRemark(predict.getLoc())
+       << "output '" << resultName(predict, i) << "' with type " << type
+       << " is left out of predictions")
+              .attachNote()
+          << "its first dimension is not the batch of " << *batch << " samples";
     }
     exit->eraseOperands(left);
     predict.eraseResults(left);

@@ -285,7 +285,8 @@ struct BuildGradientsPass
     FlatSymbolRefAttr scale;
     if (lossScale != 0.0)
       scale = addScaling(module);
-    warnOfZeroGradients(step);
+    if (mayLackGradients && failed(refuseLostGradients(step)))
+      return signalPassFailure();
     ReverseSweep sweep(step, scale);
     if (failed(sweep.run()))
       return signalPassFailure();
@@ -376,22 +377,13 @@ private:
   }
 
   /// Stops training the parameters that got no gradient. One that the step
-  /// writes becomes state. The others keep their values, and are reported in
-  /// one warning.
+  /// writes becomes state. The others keep their values, as in PyTorch.
   static void freezeUnreached(ModuleOp module, const ReverseSweep &sweep) {
-    SmallVector<VariableOp> unreached;
-    for (auto variable : module.getOps<VariableOp>()) {
-      if (variable.getRole() != Role::parameter ||
-          sweep.getParameterGradients().contains(variable.getSymNameAttr()))
-        continue;
-      if (variable->hasAttr(kWrittenAttr)) {
-        variable.setRole(Role::state);
-        continue;
-      }
-      unreached.push_back(variable);
-      variable.setRole(Role::buffer);
-    }
-    warnOfUnreached(unreached);
+    for (auto variable : module.getOps<VariableOp>())
+      if (variable.getRole() == Role::parameter &&
+          !sweep.getParameterGradients().contains(variable.getSymNameAttr()))
+        variable.setRole(variable->hasAttr(kWrittenAttr) ? Role::state
+                                                         : Role::buffer);
   }
 
   /// Removes nn.custom_gradient and nn.stop_gradient, which only guide the

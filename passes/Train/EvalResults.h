@@ -35,12 +35,6 @@ struct SampleTerms {
 SampleTerms takeApartBySample(mlir::OpBuilder &builder, mlir::Location loc,
                               mlir::Value number, int64_t batch);
 
-/// Tells the user what follows for a loss that could not be taken apart.
-inline constexpr char kEvaluatedByBatches[] =
-    "no plain sum or mean over samples. If you evaluate, the losses of whole "
-    "batches are averaged, and a last batch of N samples is completed from the "
-    "beginning unless the program has that size too, as by --entry batch=N";
-
 /// Also takes apart sums and differences of such numbers, as `1 - mean(x)`.
 SampleTerms takeApartTerm(mlir::OpBuilder &builder, mlir::Location loc,
                           mlir::Value number, int64_t batch);

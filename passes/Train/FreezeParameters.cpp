@@ -79,7 +79,8 @@ struct FreezeParametersPass
     changeAll("--unfreeze", *unfreeze, Role::parameter);
     const SkippedLayers skipped(getOperation());
     for (const auto &[pattern, matches] : frozen)
-      skipped.warn(pattern, matches, unfrozen);
+      if (failed(skipped.refuse(pattern, matches, unfrozen)))
+        signalPassFailure();
   }
 };
 

@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Train/IdleWeights.h"
-#include "mlir/IR/Matchers.h"
 #include "llvm/ADT/SetVector.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 
 using namespace mlir;
@@ -28,21 +28,6 @@ static std::string quoteSome(ArrayRef<StringRef> names) {
 // Gradients that are always zero
 //===----------------------------------------------------------------------===//
 
-void partita::warnOfUnreached(ArrayRef<VariableOp> parameters) {
-  const auto names = llvm::map_to_vector(
-      parameters, [](VariableOp each) { return each.getSymName(); });
-  if (names.empty())
-    return;
-  InFlightDiagnostic warning = emitWarning(parameters.front()->getLoc());
-  if (names.size() == 1)
-    warning << "parameter " << quoteSome(names)
-            << " does not influence the loss and keeps its value";
-  else
-    warning << names.size() << " parameters in all do not influence the loss "
-            << "and keep their values: " << quoteSome(names);
-  warning << "; an output without a loss still drifts as earlier layers train";
-}
-
 /// Returns q if `op` is x + (q - x), and else null. That is what remains of the
 /// straight-through estimator x + (q - x).detach() when an exporter drops the
 /// detach.
@@ -54,13 +39,6 @@ static Value cancelledTo(Operation *op) {
         difference && difference.getB() == op->getOperand(1 - side))
       return difference.getA();
   return {};
-}
-
-static bool hasZeroGradient(Operation *op) {
-  return isa<FloorOp, CeilOp, RoundOp, SignOp>(op) ||
-         (isa<MulOp>(op) && llvm::any_of(op->getOperands(), [](Value factor) {
-            return matchPattern(factor, m_AnyZeroFloat());
-          }));
 }
 
 namespace {
@@ -88,7 +66,8 @@ public:
           reached.push_back(read.getVariable());
       } else if (const Value rest = cancelledTo(op)) {
         values.insert(rest);
-      } else if (hasZeroGradient(op)) {
+        barriers.push_back(op);
+      } else if (isa<FloorOp, CeilOp, RoundOp, SignOp>(op)) {
         barriers.push_back(op);
       } else {
         auto custom = dyn_cast<CustomGradientOp>(op);
@@ -117,7 +96,7 @@ private:
 
 } // namespace
 
-void partita::warnOfZeroGradients(func::FuncOp step) {
+LogicalResult partita::refuseLostGradients(func::FuncOp step) {
   GradientPaths paths(step);
   paths.follow();
   SmallVector<StringRef> idle;
@@ -128,14 +107,16 @@ void partita::warnOfZeroGradients(func::FuncOp step) {
     if (!cause && !idle.empty())
       cause = paths.barriers[i];
   }
-  if (cause)
-    emitWarning(cause->getLoc())
-        << "the gradient of " << quoteSome(idle)
-        << " is always 0, since it has to pass through this "
-        << (isa<MulOp>(cause) ? "product with 0"
-                              : cause->getName().stripDialect())
-        << ", so they learn nothing; --freeze them, or take a loss of a tensor "
-           "before it, as in --loss TENSOR=mse";
+  if (!cause)
+    return success();
+  return emitError(cause->getLoc())
+         << "the gradient of " << quoteSome(idle)
+         << " is always 0, since it has to pass through this "
+         << (isa<AddOp>(cause) ? "x + (q - x)"
+                               : cause->getName().stripDialect())
+         << ", so they would learn nothing; partita_torch.export keeps a "
+            "detach or a custom gradient. Otherwise --freeze them, take a loss "
+            "of an earlier tensor as in --loss TENSOR=mse, or pass --no-strict";
 }
 
 //===----------------------------------------------------------------------===//
@@ -167,15 +148,22 @@ SkippedLayers::SkippedLayers(ModuleOp module) {
   }
 }
 
-static StringRef outermostScopeOf(VariableOp weight) {
-  const StringRef name = weight.getSymName().ltrim('/');
-  return name.take_front(name.find_first_of("./"));
+/// True for a name that an exporter has made up, such as "462" or
+/// "onnx::Conv_7".
+static bool isOnlyNumbered(VariableOp weight) {
+  const StringRef name = weight.getSymName();
+  const StringRef stem = name.rtrim("0123456789");
+  return stem.size() < name.size() &&
+         (stem.empty() || stem.starts_with("onnx::") || stem == "val_");
 }
 
-void SkippedLayers::warn(StringRef pattern, ArrayRef<VariableOp> frozen,
-                         const DenseSet<Operation *> &unfrozen) const {
+LogicalResult
+SkippedLayers::refuse(StringRef pattern, ArrayRef<VariableOp> frozen,
+                      const DenseSet<Operation *> &unfrozen) const {
+  // A pattern that matches numbers has not relied on the names of modules.
+  if (llvm::any_of(frozen, isOnlyNumbered))
+    return success();
   size_t first = steps.size(), end = 0;
-  llvm::StringSet<> scopes;
   // These operations use a frozen weight, or lie after or before one that does.
   DenseSet<Operation *> after, before;
   for (VariableOp weight : frozen)
@@ -183,11 +171,10 @@ void SkippedLayers::warn(StringRef pattern, ArrayRef<VariableOp> frozen,
         found != stepOfWeight.end() && weight.getRole() == Role::frozen) {
       first = std::min(first, found->second);
       end = std::max(end, found->second + 1);
-      scopes.insert(outermostScopeOf(weight));
       after.insert(steps[found->second].op);
     }
   if (first >= end)
-    return;
+    return success();
   before = after;
   const ArrayRef<Step> range = ArrayRef(steps).slice(first, end - first);
   for (const Step &step : range)
@@ -202,15 +189,15 @@ void SkippedLayers::warn(StringRef pattern, ArrayRef<VariableOp> frozen,
   SmallVector<StringRef> skipped;
   for (const Step &step : range)
     for (VariableOp weight : step.weights)
-      // A pattern such as '*.attn.*' picks its layers inside a scope on
-      // purpose.
       if (weight.getRole() == Role::parameter && after.contains(step.op) &&
           before.contains(step.op) && !unfrozen.contains(weight) &&
-          !scopes.contains(outermostScopeOf(weight)))
+          isOnlyNumbered(weight))
         skipped.push_back(weight.getSymName());
-  if (!skipped.empty())
-    emitWarning(UnknownLoc::get(range.front().op->getContext()))
-        << "--freeze '" << pattern << "' does not match " << quoteSome(skipped)
-        << ", which are trained between layers that it freezes; name them in "
-           "further --freeze flags, or in --unfreeze if that is meant";
+  if (skipped.empty())
+    return success();
+  return emitError(UnknownLoc::get(range.front().op->getContext()))
+         << "--freeze '" << pattern << "' does not match " << quoteSome(skipped)
+         << ", which would be trained between layers that it freezes; name "
+            "them in "
+            "further --freeze flags, or in --unfreeze if that is meant";
 }

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Warns of weights that will not train although the user probably expects it,
-// and of weights that will train although --freeze was probably meant for them.
+// Refuses weights that would not train because their export has lost a
+// gradient, and weights that would train because it has lost their names.
 //
 //===----------------------------------------------------------------------===//
 
@@ -18,23 +18,21 @@
 
 namespace partita {
 
-/// Warns that the loss does not depend on `parameters`, unless the list is
-/// empty.
-void warnOfUnreached(llvm::ArrayRef<nn::VariableOp> parameters);
+/// Refuses parameters that the loss depends on, but only through a rounding or
+/// through x + (q - x). That is what an export leaves of a straight-through
+/// estimator. `step` returns the loss, and has no backward pass.
+mlir::LogicalResult refuseLostGradients(mlir::func::FuncOp step);
 
-/// Warns of parameters that the loss depends on, but only through operations
-/// whose gradient is zero. `step` returns the loss, and has no backward pass.
-void warnOfZeroGradients(mlir::func::FuncOp step);
-
-/// Finds the layers that a pattern of --freeze has missed, mostly because a
+/// Finds the layers that a pattern of --freeze has missed because a
 /// converter has replaced their names by numbers.
 class SkippedLayers {
 public:
   explicit SkippedLayers(mlir::ModuleOp module);
-  /// Warns of trained parameters between two of the `frozen` ones, which
-  /// `pattern` has matched. Those in `unfrozen` are trained on purpose.
-  void warn(llvm::StringRef pattern, llvm::ArrayRef<nn::VariableOp> frozen,
-            const llvm::DenseSet<mlir::Operation *> &unfrozen) const;
+  /// Refuses such parameters between two of the `frozen` ones, which `pattern`
+  /// has matched. Those in `unfrozen` are trained on purpose.
+  mlir::LogicalResult
+  refuse(llvm::StringRef pattern, llvm::ArrayRef<nn::VariableOp> frozen,
+         const llvm::DenseSet<mlir::Operation *> &unfrozen) const;
 
 private:
   /// An operation of the model, and the weights that it is the first to use.

@@ -129,19 +129,21 @@ void LossSum::finishEval(func::FuncOp eval) const {
         eval, NameLoc::get(builder.getStringAttr("loss/" + term.name))));
   SmallVector<Value> outputs(resultsOf(eval));
   setResults(eval, {}, {});
+  bool isOfBatch = false;
   // Each term has its own divisor, so the runtime adds them up in the end.
   for (auto [term, each] : llvm::zip_equal(terms, positions)) {
     SampleTerms bySample = takeApartTerm(
         builder, loc,
         meanOverLabels(builder, loc, each.losses, each.labels, each.weights),
         batch);
-    if (bySample.isOfBatch)
-      emitWarning(eval.getLoc())
-          << "'" << term.name << "' is " << kEvaluatedByBatches;
+    isOfBatch |= bySample.isOfBatch;
     if (eval.getNumResults() == 0)
       addResult(eval, bySample.values, "losses");
     addMetric(eval, term.metric(), bySample);
   }
+  // Only the program knows whether a short batch makes this matter.
+  if (isOfBatch)
+    addSetting(eval->getParentOfType<ModuleOp>(), kLossOfBatchesSetting, "yes");
   for (auto [term, each] : llvm::zip_equal(terms, positions)) {
     if (!term.loss->classifies())
       continue;

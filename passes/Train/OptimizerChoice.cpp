@@ -113,11 +113,11 @@ FailureOr<OptimizerChoices> chooseOptimizers(ModuleOp module,
                 "'PATTERN:optimizer=adamw'";
   }
   if (!isUsed)
-    emitWarning(module.getLoc())
-        << "no hidden layer has a matrix to train, so --optimizer "
-        << flags.optimizer->name << " leaves all to "
-        << flags.optimizer->partner
-        << "; --group 'PATTERN:optimizer=" << flags.optimizer->name
+    (emitRemark(module.getLoc())
+     << "no hidden layer has a matrix to train, so --optimizer "
+     << flags.optimizer->name << " leaves all to " << flags.optimizer->partner)
+            .attachNote()
+        << "--group 'PATTERN:optimizer=" << flags.optimizer->name
         << "' chooses matrices";
   return choices;
 }

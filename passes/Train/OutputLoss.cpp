@@ -249,35 +249,36 @@ LogicalResult OutputLoss::findClassAxis(func::FuncOp function) {
                  : "");
 }
 
-/// Points out a cross-entropy that is valid but hardly what was meant.
+/// Refuses a cross-entropy that is valid but cannot be what was meant, or whose
+/// classes may lie in two dimensions.
 LogicalResult OutputLoss::adviseOnClasses(func::FuncOp forward) {
   Value result = chosenResult(forward);
   ArrayRef<int64_t> shape = shapeOf(result);
   StringRef name = resultName(forward, resultIndex);
   if (options.classAxis == kDefaultClassAxis && axis == 1 && shape.size() > 2 &&
-      hasClassesLast(result)) {
-    // With equal sizes the shape of the labels will not reveal the mistake.
-    InFlightDiagnostic advice = llvm::all_equal(shape.drop_front())
-                                    ? emitWarning(forward.getLoc())
-                                    : emitRemark(forward.getLoc());
+      shape.back() > 1 && hasClassesLast(result)) {
+    // Otherwise the shape of the labels will reveal a mistake.
+    const bool labelsFitBoth = llvm::all_equal(shape.drop_front());
+    InFlightDiagnostic advice = labelsFitBoth ? emitError(forward.getLoc())
+                                              : emitRemark(forward.getLoc());
     advice << "dimension 1 of output '" << name << "' with type "
            << result.getType()
            << " is taken for the classes, but they seem to come last";
     advice.attachNote() << "choose by --class-axis -1 or --class-axis 1, or "
                            "predict next tokens by --loss causal_lm";
-  } else if (shape[axis] == 1) {
-    // A program that only predicts has no use for its loss.
-    bool refuses = options.mustLearn || isTerm();
-    std::string flag = isTerm() ? "--loss '" + name.str() + "=" : "--loss ";
-    StringRef end = isTerm() ? "'" : "";
-    (refuses ? emitError(forward.getLoc()) : emitWarning(forward.getLoc()))
-        << "output '" << name
-        << "' has one class, so its cross-entropy is always 0; use " << flag
-        << "bce" << end << " for a yes/no target or " << flag << "mse" << end
-        << " for a number";
-    return failure(refuses);
+    return failure(labelsFitBoth);
   }
-  return success();
+  // A program that only predicts has no use for its loss. If it is started to
+  // train, it refuses that itself.
+  if (shape[axis] != 1 || !(options.mustLearn || isTerm()))
+    return success();
+  std::string flag = isTerm() ? "--loss '" + name.str() + "=" : "--loss ";
+  StringRef end = isTerm() ? "'" : "";
+  return emitError(forward.getLoc())
+         << "output '" << name
+         << "' has one class, so its cross-entropy is always 0; use " << flag
+         << "bce" << end << " for a yes/no target or " << flag << "mse" << end
+         << " for a number";
 }
 
 /// Notes which input the runtime makes the labels of causal_lm from.
@@ -306,13 +307,6 @@ LogicalResult OutputLoss::chooseTokens(func::FuncOp forward) {
            << forward.getArgumentTypes()[*mask]
            << "; give the targets as labels with --loss cross_entropy "
               "--class-axis -1";
-  for (unsigned i = 0; !mask && i < forward.getNumArguments(); ++i)
-    if (auto other = forward.getArgAttrOfType<StringAttr>(i, kNameAttr);
-        other && other.getValue().contains_insensitive("mask"))
-      emitWarning(forward.getLoc())
-          << "causal_lm does not read padding from input '" << other.getValue()
-          << "'; add attention_mask.npy to the data, 0 at padding, or name "
-             "the padding token by --ignore-index";
   module->setAttr(kTokenInputAttr, name);
   return success();
 }

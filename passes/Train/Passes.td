@@ -314,7 +314,7 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     out. Where it is the loss (output:NAME), `@eval` returns the terms of its
     final sum or mean, or else the batch's loss for each sample. Any other
     result of one element is a metric, which `@eval` returns in the same way as
-    `metric:NAME` and `divisor:NAME`. The rest get a warning.
+    `metric:NAME` and `divisor:NAME`. The rest get a remark.
 
     For dpo, the arguments `pairs` and `reference_log_ratios` follow the labels,
     and the loss is a mean over the pairs of answers in the packed rows.
@@ -380,7 +380,7 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     ListOption<"terms", "terms", "std::string",
                "RESULT=KIND[:WEIGHT]; their sum replaces loss and output">,
     Option<"mustLearn", "must-learn", "bool", "false",
-           "refuse a loss that is always 0, rather than warn">
+           "refuse a loss that is always 0, with which a program only predicts">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
@@ -485,7 +485,7 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     vector-Jacobian product, adds up the gradients of values with several
     uses, and appends one optimizer operation per parameter, the last layer's
     first. Optimizer state becomes variables. A parameter that does not
-    influence the loss becomes a constant, with a warning. Every hyperparameter
+    influence the loss becomes a constant. Every hyperparameter
     of an optimizer is an option too, such as `momentum` or `weight-decay`.
     `groups` give parameters other values, and an `lr_scale`; later ones win.
     The rule of an nn.custom_gradient is inlined in place of a product.
@@ -527,7 +527,10 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
            "not scaled">,
     Option<"clipNorm", "clip-norm", "double", "0.0",
            "the largest global norm of the gradients; 0: not clipped">,
-    ListOption<"groups", "groups", "std::string", "PATTERN:NAME=X">
+    ListOption<"groups", "groups", "std::string", "PATTERN:NAME=X">,
+    Option<"mayLackGradients", "may-lack-gradients", "bool", "false",
+           "refuse parameters whose gradient is always 0 because of a rounding, "
+           "where an exporter may have dropped its rule">
   ];
   let statistics = [
     Statistic<"numParameters", "parameters", "parameters with an update">

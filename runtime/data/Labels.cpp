@@ -22,6 +22,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <functional>
 #include <map>
 
 using namespace partita;
@@ -30,6 +31,8 @@ namespace {
 
 /// What kernels see in place of an ignored label.
 constexpr std::int64_t kIgnored = -1;
+/// No token has this number.
+constexpr std::int64_t kDefaultIgnoreIndex = -100;
 
 /// Samples whose counts the ranks exchange at a time.
 constexpr std::int64_t kScanChunk = 2048;
@@ -83,6 +86,12 @@ public:
     // sample before must not predict.
     if (takesPackedRows(program))
       mask = sequencesOf(program, data, "position_ids");
+    const bool isMadeUp =
+        data.arrays.empty() && data.fileSources.empty() && !data.dataset;
+    // Another ignore index names the padding token.
+    if (!mask.source && !ownedLabels && !isMadeUp &&
+        labels.ignoreIndex == kDefaultIgnoreIndex)
+      findUnreadMask(program, data);
   }
 
   std::int64_t samples() const override { return tokens.source->samples(); }
@@ -94,6 +103,7 @@ public:
                                                   0, tile.size[1]);
     auto *row = reinterpret_cast<std::int64_t *>(out);
     for (std::int64_t id : ids) {
+      refuseUnreadPadding(id);
       std::vector<double> next = tokens.read(id, begin, count);
       std::vector<double> attends = mask.read(id, begin, count);
       std::fill_n(row, tile.size[1], kIgnored);
@@ -105,6 +115,32 @@ public:
   }
 
 private:
+  void findUnreadMask(const Program &program, const DataSet &data) {
+    for (const Input &input : program.inputs)
+      for (const std::string &word : wordsOfName(input.tensor.name))
+        if (isOneOf(word, {"mask", "masks"}) &&
+            input.tensor.dims == labels.tensor.dims) {
+          unreadName = input.tensor.name;
+          unreadMask = sequencesOf(program, data, unreadName);
+        }
+  }
+
+  /// Throws `Error` if a mask of another name hides some tokens of a sample.
+  /// Models disagree on whether 0 or 1 marks the padding, so it cannot be used.
+  void refuseUnreadPadding(std::int64_t id) const {
+    const std::vector<double> row =
+        unreadMask.read(id, 0, labels.tensor.dims[1]);
+    if (std::adjacent_find(row.begin(), row.end(), std::not_equal_to()) !=
+        row.end())
+      throw Error("'" + unreadName + "' masks a part of sample " +
+                  std::to_string(id % samples()) + " of " + name +
+                  ", which --loss causal_lm would learn all the same; compile "
+                  "with the padding token as --ignore-index, or add an array "
+                  "'" +
+                  kAttentionMask +
+                  "' that is 0 at padding and 1 at the tokens to learn");
+  }
+
   /// Throws `Error` if the labels of the first samples are the next tokens
   /// already, since a second shift would train on the wrong ones.
   void refuseShiftedLabels() const {
@@ -144,6 +180,9 @@ private:
   Sequences tokens, mask;
   std::unique_ptr<SampleSource> ownedLabels, ownedMask;
   std::string name;
+  /// The model's mask if the loss knows nothing of padding, and its name.
+  Sequences unreadMask;
+  std::string unreadName;
 };
 
 } // namespace

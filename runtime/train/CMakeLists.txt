@@ -48,7 +48,6 @@ partita_add_runtime_library(PartitaRuntimeTrain
   loop/Report.cpp
   loop/StepRunner.cpp
   loop/TrainingLoop.cpp
-  metrics/Answers.cpp
   metrics/BeforeAndAfter.cpp
   metrics/BestMetric.cpp
   metrics/HostLosses.cpp

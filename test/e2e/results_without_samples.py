@@ -75,16 +75,17 @@ def expect_near(what, found, expected):
         sys.exit("%s: relative error %.2e" % (what, error))
 
 
-def expect_warnings(text, left_out):
-    """One warning for each result left out, and nothing else of the kind."""
+def expect_remarks(text, left_out):
+    """One remark for each result left out, and nothing else of the kind."""
     for name, shape in left_out:
-        start = ("partita: warning: 'model': output '%s' with type"
-                 " 'tensor<%s>' is left out of predictions: its first dimension"
+        start = ("partita: remark: 'model': output '%s' with type"
+                 " 'tensor<%s>' is left out of predictions\n"
+                 "partita: note: 'model': its first dimension"
                  " is not the batch of %d samples\n" % (name, shape, BATCH))
         if text.count(start) != 1:
             sys.exit("expected once '%s', found\n%s" % (start, text))
-    if text.count(": warning: ") != len(left_out):
-        sys.exit("expected %d warnings, found\n%s" % (len(left_out), text))
+    if text.count(": remark: ") != len(left_out) or ": warning: " in text:
+        sys.exit("expected %d remarks, found\n%s" % (len(left_out), text))
 
 
 def check(partita, workdir, name, model, ranks):
@@ -109,7 +110,7 @@ def check(partita, workdir, name, model, ranks):
         [partita, "compile", file, "--loss", model["loss"], "--lr", str(RATE)]
         + ["--ranks", str(ranks), "-o", program]
     ).stderr
-    expect_warnings(text, model["left out"])
+    expect_remarks(text, model["left out"])
 
     # What PyTorch says.
     at = {k: torch.tensor(v, dtype=torch.float64) for k, v in weights.items()}

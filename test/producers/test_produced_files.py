@@ -29,7 +29,7 @@ MODELS = {
 FUSED = "optimum-*", "keras-transformer*"
 # onnxslim drops the type of a ZipMap's result, so onnxruntime refuses these.
 INVALID = "sklearn-*_classes-slim"
-# Only these cases may train otherwise, and then a warning must match.
+# Only these cases may train otherwise, and then a note must match.
 LOST = {
     # The norms are folded into the convolutions before them.
     "keras-cnn_batch_norm-*": r"batch norm",
@@ -71,9 +71,9 @@ def prepare(case):
     return reference
 
 
-def warns_of_what_is_lost(case, said):
+def tells_of_what_is_lost(case, said):
     return any(
-        fnmatch(case, pattern) and re.search(f"warning:.*{words}", said)
+        fnmatch(case, pattern) and re.search(f"note:.*{words}", said)
         for pattern, words in LOST.items()
     )
 
@@ -87,7 +87,7 @@ def test_follows_framework(h, case):
     print(said)
     h.start(f"--steps {len(expected)} --lr {reference['rate']} --threads 1")
     losses = metric("loss")
-    if warns_of_what_is_lost(case, said):
+    if tells_of_what_is_lost(case, said):
         np.testing.assert_allclose(
             losses[0], reference["served_loss"], TOLERANCE
         )

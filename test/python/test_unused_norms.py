@@ -72,8 +72,7 @@ def test_statistics_move_as_in_pytorch(h):
         ("--micro-batch 4", 4),
         ("--ranks 2 --pipeline 2 --micro-batch 4", 4),
     ):
-        said = h.compile(f"--batch 8 --loss mse {plan}")
-        assert "10 parameters in all do not influence the loss" in said
+        assert "warning" not in h.compile(f"--batch 8 --loss mse {plan}")
         expect_state(h, module, x, labels, micro_batch)
 
 

@@ -165,6 +165,11 @@ def trained_names(flags=""):
     return set(re.findall(r"^  (\S+) tensor<", lint(f"--tensors {flags}"), re.M))
 
 
+def guesses(flags=""):
+    """Returns the rows of lint's table whose role is a guess."""
+    return "\n".join(re.findall(r"^  \w+\? .*", lint(flags), re.M))
+
+
 def export(weights="saved"):
     return run(
         *f"partita export model.onnx --weights {weights} -o trained.onnx".split()

@@ -92,8 +92,8 @@ def test_a_graph_that_relies_on_its_size(target):
     expect_text(lint("--shape x=4x4x4", 1), "write N")
 
 
-def test_more_frames_of_a_stream_get_a_warning():
+def test_more_frames_of_a_stream_get_a_note():
     net = Net(x=[1, 1, 4])
     net.Mul("x", net.linear(net.Slice("x", [0], [1], [1]), 4, 4))
     net.save()
-    expect_text(lint("--shape x=Nx10x4"), "warning", "one frame of a stream")
+    expect_text(lint("--shape x=Nx10x4"), "one frame of a stream")

@@ -6,13 +6,19 @@
 # ===----------------------------------------------------------------------===#
 """Tables that are applied like weights stay as they are."""
 
-import re
-
 import numpy as np
 import onnx
 import pytest
 from safetensors.numpy import load_file
-from served_graph import Net, expect_step, in_nodes, lint, randn, trained_names
+from served_graph import (
+    Net,
+    expect_step,
+    guesses,
+    in_nodes,
+    lint,
+    randn,
+    trained_names,
+)
 from train_harness import expect_text, forms, write_data
 
 SIZE = 16
@@ -85,7 +91,7 @@ def test_fixed(reason, part):
     for model in net.model(), in_nodes(net.model()):
         onnx.save(model, "model.onnx")
         assert trained_names() == set(net.weights)
-        expect_text(lint(), "warning", reason)
+        expect_text(guesses(), reason)
 
 
 def pruned(mask, form=np.asarray):
@@ -115,25 +121,22 @@ LEARNED = {
 def test_learned(name):
     net = net_with(LEARNED[name])
     assert trained_names() == set(net.weights)
-    assert "warning" not in lint()
+    assert not guesses()
 
 
 def test_one_flag_settles_all_guesses():
     net = net_with(lambda n: n.Mul(log_bands(n), n.weight(1, name="gain")))
     tensors = net.graph.initializer
     everything = {t.name for t in tensors if t.dims and t.data_type == 1}
-    (warning,) = re.findall("warning.*", lint())
-    for name in everything - set(net.weights) | {"gain"}:
-        assert f"'{name}'" in warning
-    advised = re.search("--role '(.*?)'", warning)[1]
+    expect_text(guesses(), "gain")
     for role, trained in [
-        (advised, set(net.weights)),
+        ("@doubtful=guessed", set(net.weights)),
         ("@doubtful=weight", everything),
         ("@doubtful=constant", set(net.weights) - {"gain"}),
         ("gain=weight --role @doubtful=constant", set(net.weights)),
     ]:
         assert trained_names(f"--role {role}") == trained
-        assert "warning" not in lint(f"--role {role}")
+        assert not guesses(f"--role {role}")
     expect_text(lint("--role gain=guessed", 2), "@doubtful")
 
 

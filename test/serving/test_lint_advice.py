@@ -125,14 +125,16 @@ def test_a_version_number_is_not_the_output():
     expect_text(said, f"the loss takes '{actions}'")
 
 
-def test_tags_come_last():
-    net = Net(x=["N", 6, 4])
+@pytest.mark.parametrize("positions", [6, 3])
+def test_tags_come_last(positions):
+    net = Net(x=["N", positions, 4])
     net.linear("x", 4, 3)
     net.save()
-    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    is_refused = positions == 3
+    said = run("partita", "lint", "model.onnx", "--batch", "4", status=int(is_refused))
     expect_accepted(said, "--class-axis", "-1")
-    expect_text(said, "labels Nx6, classes 0 to 2")
-    assert "seem to come last" not in said
+    expect_text(said, f"labels Nx{positions}, classes 0 to 2")
+    assert ("seem to come last" in said) == is_refused
 
 
 @pytest.mark.parametrize("layer", ["recurrence", "convolution", "attention"])
@@ -148,10 +150,9 @@ def test_time_is_not_taken_for_the_batch(layer):
         rows = net.linear(net.Squeeze("x", [1]), 4, 4)
         net.MatMul(net.Softmax(net.MatMul(rows, net.Transpose(rows))), rows)
     net.save()
-    said = lint()
+    said = lint(status=1)
     expect_accepted(said, "--shape", "x=Nx128x1x4")
-    expect_text(said, "is time and not the batch")
-    assert "shuffled samples" not in said
+    expect_text(said, "is time and not the batch", "shuffled samples")
 
 
 def test_features_of_an_encoder_are_no_classes():
@@ -184,7 +185,7 @@ def test_each_head_gets_its_loss():
     file = net.model()
     file.graph.output.append(onnx.helper.make_tensor_value_info(kind, FLOAT, None))
     onnx.save(file, "model.onnx")
-    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    said = run("partita", "lint", "model.onnx", "--batch", "4", status=1)
     expect_text(said, f"{marks} Nx2, from 0 to 1; {kind} N, classes 0 to 2")
     terms = f"--loss {marks}=bce --loss {kind}=cross_entropy"
     expect_accepted(said, *terms.split())
@@ -206,8 +207,9 @@ def test_boxes_before_a_sigmoid_are_no_classes():
     file = net.model()
     file.graph.output.insert(0, onnx.helper.make_tensor_value_info(boxes, FLOAT, None))
     onnx.save(file, "model.onnx")
-    compiled = run(*"partita compile model.onnx --batch 4 --emit train".split())
-    expect_text(compiled, f"the file's sigmoid is '{marks}'")
+    compiled = run(*"partita compile model.onnx --batch 4 --emit train".split(), status=1)
+    expect_text(compiled, f"the file's sigmoid is '{marks}'", "--output")
+    run(*f"partita compile model.onnx --batch 4 --emit train --output {boxes}".split())
 
 
 @pytest.mark.parametrize("is_head", [True, False])
@@ -219,16 +221,18 @@ def test_boxes_before_the_softmax_are_no_classes(is_head):
     file = net.model()
     file.graph.output.insert(0, onnx.helper.make_tensor_value_info(first, FLOAT, None))
     onnx.save(file, "model.onnx")
-    said = run("partita", "lint", "model.onnx", "--batch", "4")
+    said = run("partita", "lint", "model.onnx", "--batch", "4", status=int(is_head))
     # The advised command trains all that it should.
     assert "warning" not in said
-    compiled = run(*"partita compile model.onnx --batch 4 --emit train".split())
-    expect_text(compiled, f"the file's softmax is '{kind}'")
     if is_head:
+        expect_text(said, f"the file's softmax is '{kind}'")
         terms = f"--loss {first}=mse --loss {kind}=cross_entropy"
         expect_accepted(said, *terms.split())
     else:
-        expect_accepted(said, "--output", kind)
+        expect_accepted(said)
+        expect_text(said, f"the loss takes '{kind}'")
+        expect_text(lint("--loss cross_entropy"), f"the loss takes '{kind}'")
+        assert "the loss takes" not in lint()
 
 
 def test_a_term_that_drowns_another_gets_a_warning():

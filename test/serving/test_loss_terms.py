@@ -244,14 +244,14 @@ def test_refusals():
         ("scores=mse --loss scores=cross_entropy", 1, "share their labels"),
         ("absent.onnx", 1, "absent.onnx"),
         ("cross_entropy --loss mse", 0, "can be trained"),
-        ("/Tanh=mean --loss /kind/Gemm=bce", 0, "array '_kind_Gemm'"),
+        ("/Tanh=mean --loss /kind/Gemm=bce", 0, "can be trained"),
     ]:
         expect_text(lint(f"--loss {flags}", status), text)
     for old, new, flags, status, text in [
         ("boxes", "boxs", "", 1, "'boxes'"),
         ("D] boxes", "5] boxes", "", 1, "is 4x4"),
         ("N,", "2,", "", 1, "dynamic batch"),
-        ("N,", "1,", "", 0, "each sample alone"),
+        ("N,", "1,", "", 0, "can be trained"),
         ("D] target", "E] target", "", 1, "--dim E=N"),
         ("D] target", "E] target", "--dim E=1", 0, "shape 4x1"),
         ("[N, D] target", " target", "", 1, "--set-input"),

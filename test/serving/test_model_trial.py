@@ -1,4 +1,4 @@
-# ===- test_model_trial - a run that goes wrong says so --------------------===#
+# ===- test_model_trial - a run that would go wrong stops ------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -22,7 +22,7 @@ from served_graph import Net, randn, serve
 from train_harness import expect_text, export, forms, metric, run, write_data
 
 SAMPLES = 64
-UNFIT = "warning: the data or the loss probably does not suit"
+UNFIT = "error: the data or the loss does not suit"
 WORSE = "is worse than the one that the run began with"
 MEAN = np.float32([0.485, 0.456, 0.406])[:, None, None]
 DEVIATION = np.float32([0.229, 0.224, 0.225])[:, None, None]
@@ -56,9 +56,10 @@ def palette_model(prepare, is_planar=True):
     return pictures if is_planar else pictures.transpose(0, 2, 3, 1), labels
 
 
-def trial(h, flags=""):
+def trial(h, flags="", status=0):
     """Returns what the program says, and the loss of the model and of a constant."""
-    said = h.start(f"--steps 0 --try-first all --status status.json {flags}")
+    flags = f"--steps 0 --try-first all --status status.json {flags}"
+    said = h.start(flags, status)
     tried = json.loads(Path("status.json").read_text())["tried"]
     found = re.search(r" is (\S+), against (\S+) for", tried)
     return said, float(found[1]), float(found[2])
@@ -88,14 +89,14 @@ def test_the_format_of_pixels_is_found(h, flags):
     frequencies = np.bincount(labels) / SAMPLES
     assert constant == pytest.approx(-np.log(frequencies[labels]).mean(), 0.01)
     if flags:
-        said, loss, _ = trial(h)
+        said, loss, _ = trial(h, status=1)
         assert best_flags(said) == flags
         logits = serve("model.onnx", dict(x=np.float32(pictures / 255)))
         assert loss == pytest.approx(cross_entropy(logits, labels), 0.01)
     else:
-        assert best_flags(trial(h, "--bgr")[0]) == "no --bgr"
+        assert best_flags(trial(h, "--bgr", 1)[0]) == "no --bgr"
         wrong = "--normalize imagenet"
-        assert best_flags(trial(h, wrong)[0]) == "--normalize 0..1"
+        assert best_flags(trial(h, wrong, 1)[0]) == "--normalize 0..1"
 
 
 @forms("cpu", full="cuda")
@@ -115,7 +116,8 @@ def test_pixels_in_every_kind_of_data(h, is_planar):
     channels = "d1" if is_planar else "d3"
     h.compile(f"--batch 6 --ranks 2 --split ReduceMean*={channels}:data")
     for data in "data", "photos":
-        flags = best_flags(trial(h, f"--data {data}")[0]).replace(" and ", " ")
+        said = trial(h, f"--data {data}", 1)[0]
+        flags = best_flags(said).replace(" and ", " ")
         said, loss, _ = trial(h, f"--data {data} {flags}")
         assert "warning" not in said
         assert loss < 0.01, flags
@@ -160,7 +162,7 @@ def test_logits_are_no_numbers(h, loss, advice):
     events = np.float32(np.random.rand(SAMPLES, 6) < 0.2)
     write_data(x=2 * events, labels=events)
     h.compile(f"--batch 8 --ranks 2 --loss {loss}")
-    said, found, constant = trial(h)
+    said, found, constant = trial(h, status=1)
     assert best_flags(said) == advice
     functions = torch.nn.functional
     measure = dict(l1=functions.l1_loss, huber=functions.huber_loss).get(
@@ -176,7 +178,7 @@ def test_logits_are_no_numbers(h, loss, advice):
 
 
 @forms("cpu")
-def test_a_model_that_is_only_too_sure_gets_no_warning(h):
+def test_a_model_that_is_only_too_sure_is_trained(h):
     """Its rare errors cost more than all those of a constant."""
     detector().save()
     events = np.float32(np.random.rand(SAMPLES, 6) < 0.2)
@@ -187,7 +189,10 @@ def test_a_model_that_is_only_too_sure_gets_no_warning(h):
     assert loss > 3 * constant
     assert "warning" not in said
     write_data(labels=np.random.permutation(labels))
-    expect_text(trial(h)[0], UNFIT, "how the model's makers prepare")
+    # No flag helps, so the model may be meant to learn these labels.
+    said, loss, constant = trial(h)
+    assert loss > 3 * constant
+    assert "warning" not in said
 
 
 @forms("cpu")
@@ -204,7 +209,7 @@ def test_a_few_confident_errors_show_the_format(h, errors):
         x=np.tile(levels[:, None, None, None], (2, 2)), labels=levels < 99
     )
     h.compile("--batch 8")
-    assert best_flags(trial(h)[0]) == "--normalize 0/255"
+    assert best_flags(trial(h, status=1)[0]) == "--normalize 0/255"
 
 
 @forms("cpu")
@@ -215,7 +220,7 @@ def test_a_softmax_is_applied_twice(h):
     labels = np.arange(SAMPLES) % 4
     write_data(x=2 * np.eye(40, dtype="f4")[labels], labels=labels)
     h.compile("--batch 8 --output-kind logits")
-    assert best_flags(trial(h)[0]) == "--output-kind probabilities"
+    assert best_flags(trial(h, status=1)[0]) == "--output-kind probabilities"
 
 
 @forms("cpu")
@@ -226,9 +231,8 @@ def test_a_ranker_keeps_its_bias_of_zero(h):
     x = randn(SAMPLES, 16)
     write_data(x=x, labels=np.float32(x @ matrix > 0))
     h.compile("--batch 8 --loss mse")
-    said = h.start("--steps 1 --lr 0 --try-first quick --eval")
+    said = h.start("--steps 1 --lr 0 --try-first quick --eval", 1)
     assert best_flags(said) == "--loss bce"
-    expect_text(said, "before and after")
 
 
 @forms("cpu")
@@ -240,35 +244,15 @@ def test_the_class_axis_is_found(h):
     write_data(x=x, labels=labels)
     for loss in "cross_entropy", "scores_0=cross_entropy":
         h.compile(f"--batch 6 --ranks 2 --class-axis 1 --loss {loss}")
-        said, found, _ = trial(h)
+        said, found, _ = trial(h, status=1)
         assert best_flags(said) == "--class-axis 2"
         logits = serve("model.onnx", dict(x=x))
         assert found == pytest.approx(cross_entropy(logits, labels), 0.01)
 
 
-@forms("cpu")
-def test_time_is_no_batch(h):
-    """The file answers with the previous row of its input."""
-    net = Net(x=["time", 2])
-    delay = np.float32([[[1, 0, 0], [0, 0, 0]], [[0, 0, 0], [1, 0, 0]]])
-    signal = net.Unsqueeze(net.Transpose("x"), [0])
-    delayed = net.Conv(
-        signal,
-        net.stored(3 * delay + randn(2, 2, 3) / 99),
-        net.stored([1.0, 1.1]),
-        pads=[1, 1],
-    )
-    net.Transpose(net.Squeeze(delayed, [0]))
-    net.save()
-    write_data(x=randn(SAMPLES, 2), labels=randn(SAMPLES, 2))
-    expect_text(h.compile("--batch 8 --loss mse"), "--shape 'x=Nx128x2'")
-    expect_text(trial(h)[0], UNFIT, "depends on the others in its batch")
-
-
 @forms("cpu", full="cuda cpu-plans")
-def test_other_labels_get_a_warning_under_any_plan(h):
+def test_only_a_flag_that_helps_stops_a_run_under_any_plan(h):
     pictures, labels = palette_model(FORMATS[""])
-    write_data(x=pictures, labels=(labels + 1) % 6)
     logits = serve("model.onnx", dict(x=np.float32(pictures / 255)))
     for plan in h.plans(
         "--ranks 3 --micro-batch 2",
@@ -278,8 +262,11 @@ def test_other_labels_get_a_warning_under_any_plan(h):
         "--ranks 2 --sync parameter_server --servers 1",
     ):
         h.compile(f"--batch 11 {plan}")
+        write_data(x=pictures, labels=labels)
+        assert best_flags(trial(h, "--bgr", 1)[0]) == "no --bgr"
+        write_data(labels=(labels + 1) % 6)
         said, loss, _ = trial(h)
-        expect_text(said, UNFIT, "other numbers, such as 0 for the label 1")
+        assert "warning" not in said
         expected = cross_entropy(logits, (labels + 1) % 6)
         assert loss == pytest.approx(expected, 0.01)
 
@@ -329,7 +316,7 @@ def test_spare_batches_find_a_format_that_only_weakens(h):
     colours = np.float32([[1, 0, 0], [0, 0, 1], [0, 1, 0]])[labels]
     write_data(x=np.tile(colours[:, :, None, None], (2, 2)), labels=labels)
     h.compile("--batch 64")
-    said = h.start("--steps 1 --try-first quick --eval")
+    said = h.start("--steps 1 --try-first quick --eval", 1)
     loss, constant = re.search(r" is (\S+), against (\S+) for", said).groups()
     assert float(loss) < float(constant)
     expect_text(best_flags(said), "--bgr")
@@ -339,7 +326,7 @@ def test_spare_batches_find_a_format_that_only_weakens(h):
 
 @forms("cpu")
 @pytest.mark.parametrize("start", ["default", "normal", "by hand", "new head"])
-def test_an_untrained_head_gets_no_warning(h, start):
+def test_an_untrained_head_is_trained(h, start):
     torch.manual_seed(0)
     layers = torch.nn.Linear(4, 16), torch.nn.Tanh(), torch.nn.Linear(16, 5)
     # The first layer is as a pretrained one.
@@ -376,16 +363,15 @@ def test_train_compares_before_and_after():
     write_data(labels=np.random.randint(6, size=SAMPLES))
     np.savez("held.npz", x=pictures, labels=labels)
     flags = "--eval-data held.npz --lr 50"
-    expect_text(tune(f"{flags} --restart"), UNFIT, f"after step 8 {WORSE}")
-    # A resumed run compares with the file, and is not tried again.
+    expect_text(tune(f"{flags} --restart"), f"after step 8 {WORSE}")
+    # A resumed run compares with the file.
     said = tune(f"{flags} --epochs 2")
     expect_text(said, f"after step 16 {WORSE}", "accuracy 100 to")
-    assert UNFIT not in said
     assert "before and after" not in tune("--eval --lr 50 --epochs 3")
     expect_text(
         tune(f"{flags} --restart --best-metric loss"), "of the best step 8"
     )
-    assert "warning" not in tune(f"{flags} --restart --try-first off")
+    assert WORSE not in tune(f"{flags} --restart --try-first off")
 
     write_data(labels=labels)
     expect_text(
@@ -393,12 +379,27 @@ def test_train_compares_before_and_after():
     )
 
 
+def test_train_stops_before_the_first_step_and_both_ways_out_work():
+    pictures, labels = palette_model(FORMATS["--normalize 0..255"])
+    write_data(x=pictures, labels=labels)
+    said = tune("--lr 1e-6", status=1)
+    assert best_flags(said) == "--normalize 0..255"
+    assert said.count(UNFIT) == 1
+    assert not Path("model.run/trained.onnx").exists()
+    assert "step" not in Path("model.run/metrics.jsonl").read_text()
+    tune("--lr 1e-6 --normalize 0..255")
+    answers = serve("model.run/trained.onnx", dict(x=np.float32(pictures)))
+    assert (answers.argmax(1) == labels).all()
+    expect_text(said, "--try-first off")
+    tune("--lr 1e-6 --restart --try-first off")
+
+
 def test_lint_tries_the_data():
     pictures, labels = palette_model(FORMATS["--normalize 0..255"])
     np.savez("bytes.npz", x=pictures, labels=labels)
     words = "partita lint model.onnx --batch 512 --ranks 4 --data bytes.npz"
-    said = run(*words.split())
-    assert said.startswith("can be trained, but the data or the loss may not")
+    said = run(*words.split(), status=1)
+    assert said.startswith("can be trained, but not on this data")
     assert best_flags(said) == "--normalize 0..255"
     said = run(*words.split(), "--normalize", "0..255")
     assert said.startswith("can be trained\nnext ")

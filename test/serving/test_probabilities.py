@@ -81,7 +81,7 @@ def test_a_certain_mistake_has_its_whole_loss(h):
 
 
 @forms("cpu", full="cpu-plans cuda")
-def test_the_first_batch_warns_and_a_flag_decides(h):
+def test_the_first_batch_stops_a_run_and_a_flag_decides(h):
     net, x = Net(x=["N", 4]), randn(6, 4)
     gates = net.Unsqueeze(net.Softmax(net.linear("x", 4, 2)), [2])
     experts = net.Softmax(net.Reshape(net.linear("x", 4, 6), [-1, 2, 3]))
@@ -95,8 +95,10 @@ def test_the_first_batch_warns_and_a_flag_decides(h):
         "--ranks 2", "--pipeline 2 --micro-batch 2", "--ranks 3 --zero 3"
     ):
         h.compile(f"--batch 6 {plan}")
-        expect_text(h.start("--steps 2"), "between 0 and 1", flags)
-        assert metric("loss")[0] == pytest.approx(twice.mean(), rel=1e-5)
+        expect_text(h.start("--steps 2", 1), "between 0 and 1", flags)
+        assert not metric("loss")
+        h.start("--predict predicted")
     h.compile("--batch 6 --output-kind logits")
     assert "warning" not in h.start("--steps 1")
+    assert metric("loss")[0] == pytest.approx(twice.mean(), rel=1e-5)
     expect_text(lint(flags, status=2), "belongs to --loss")

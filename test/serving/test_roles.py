@@ -17,6 +17,7 @@ from served_graph import (
     Net,
     expect_step,
     export,
+    guesses,
     in_nodes,
     lint,
     randn,
@@ -99,7 +100,7 @@ def test_reason(reason):
         onnx.save(model, "model.onnx")
         assert trained_names() == set(net.weights)
         expect_text(lint(), reason, "--role 'tensor")
-        assert ("warning" in lint()) == (reason in DOUBTFUL)
+        assert bool(guesses()) == (reason in DOUBTFUL)
 
 
 def test_the_decoding_of_boxes_stays():
@@ -108,7 +109,7 @@ def test_the_decoding_of_boxes_stays():
     net.Add(offsets, np.arange(0.5, 6)[:, None])
     net.save()
     assert trained_names() == set(net.weights)
-    expect_text(lint(), "warning", "anchors")
+    expect_text(guesses(), "anchors")
 
 
 def test_a_line_has_only_its_numbers_to_learn():
@@ -186,8 +187,8 @@ def test_a_shared_layer_keeps_its_bias():
         y = net.Tanh(net.Gemm(y, matrix, bias))
     net.save()
     assert trained_names() == {matrix, bias}
-    expect_text(lint(), "warning", "merged by accident")
-    assert "warning" not in lint(f"--role {bias}=tied")
+    expect_text(guesses(), "merged by accident")
+    assert not guesses(f"--role {bias}=tied")
 
 
 @forms("cpu")

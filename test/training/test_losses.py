@@ -267,7 +267,11 @@ def test_one_logit(h):
     model, x, labels = nn.Linear(4, 1), randn(11, 4), randint(2, (11,))
     x[0], x[1] = 300, -300
     export(model, {"x": x}, 5)
-    expect_text(h.lower(), "warning", "one class", "--loss bce")
+    write_data(x=x, labels=labels * 0)
+    h.compile()
+    expect_text(h.start(status=1), "one class", "--loss bce")
+    h.start("--predict y.npy")
+    expect_close(np.load("y.npy"), model(x).detach(), "predictions")
     h.compile("--loss bce --ranks 2")
 
     def loss(m, rows):
@@ -317,7 +321,8 @@ def test_classes_last(h):
         model, lambda m, _: F.cross_entropy(m(x).mT, labels), 4, 1
     )
     export(nn.Linear(5, 6), {"x": x}, 4)
-    expect_text(h.lower(), "warning", "--class-axis")
+    expect_text(h.lower(status=1), "error", "--class-axis -1")
+    h.lower("--class-axis 1")
 
 
 def own_loss(h, formula, shift=0, **options):

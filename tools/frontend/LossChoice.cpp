@@ -15,7 +15,6 @@
 #include "dialects/NN/IR/Signature.h"
 #include "passes/Train/Probabilities.h"
 #include "passes/Train/RuleText.h"
-#include "runtime/io/File.h"
 
 using namespace mlir;
 
@@ -102,26 +101,53 @@ std::optional<ClassHead> classHeadOf(Value output) {
   return std::nullopt;
 }
 
-/// The first output of a file with several heads may well hold boxes or
-/// features.
-static void warnOfOtherClassHead(func::FuncOp forward, Value chosen) {
+/// True if each weight before `features` also lies before `head`.
+static bool feedsHead(Value features, Value head) {
+  const SetVector<Value> ofHead = nn::ancestorsOf(head);
+  return llvm::all_of(nn::ancestorsOf(features), [&](Value each) {
+    return !each.getDefiningOp<nn::ReadOp>() || !nn::reachesWeight(each) ||
+           ofHead.contains(each);
+  });
+}
+
+/// The `first` output of a file may well hold features or boxes, if a later one
+/// ends in a softmax or a sigmoid. Returns the output with the classes, and
+/// sets --output if it is another. Fails if both may have them, and no flag has
+/// named a loss.
+static FailureOr<Value> findClasses(func::FuncOp forward, Value first,
+                                    nn::ImportReport &report,
+                                    ModelOptions &options) {
   OperandRange results = nn::resultsOf(forward);
-  if (results.size() < 2 || softmaxAxisOf(chosen))
-    return;
-  auto index = unsigned(llvm::find(results, chosen) - results.begin());
+  if (results.size() < 2 || softmaxAxisOf(first))
+    return first;
   // A sigmoid beside another one says nothing about which has the classes.
-  const bool hasSigmoid = classHeadOf(chosen).has_value();
-  for (unsigned other : findHeads(forward)) {
-    std::optional<ClassHead> head = classHeadOf(results[other]);
-    if (!head || (hasSigmoid && !softmaxAxisOf(results[other])))
-      continue;
-    emitWarning(forward.getLoc())
-        << "the default loss takes '" << nn::resultName(forward, index)
-        << "' for scores of classes, although the file's " << head->activation
-        << " is '" << nn::resultName(forward, other)
-        << "'; choose with --output, or give each head a --loss TENSOR=KIND";
-    return;
+  const bool hasSigmoid = classHeadOf(first).has_value();
+  SmallVector<unsigned> heads = findHeads(forward);
+  llvm::erase_if(heads, [&](unsigned i) {
+    return !classHeadOf(results[i]) ||
+           (hasSigmoid && !softmaxAxisOf(results[i]));
+  });
+  if (heads.empty())
+    return first;
+  const Value head = results[heads.front()];
+  const std::string activation = classHeadOf(head)->activation.str(),
+                    name = nn::resultName(forward, heads.front()).str();
+  if (heads.size() == 1 && feedsHead(first, head) &&
+      (!options.hasLoss || classHeadOf(head)->loss == options.pipeline.loss)) {
+    options.pipeline.output = name;
+    report.findings.push_back("the loss takes '" + name + "', the file's " +
+                              activation + "; --output overrules");
+    return head;
   }
+  if (options.hasLoss)
+    return first;
+  auto index = unsigned(llvm::find(results, first) - results.begin());
+  emitError(forward.getLoc())
+      << "the default loss would take '" << nn::resultName(forward, index)
+      << "' for scores of classes, although the file's " << activation
+      << " is '" << name
+      << "'; choose with --output, or give each head a --loss TENSOR=KIND";
+  return failure();
 }
 
 /// Returns the output that feeds the loss, or null. Some files put out their
@@ -159,23 +185,22 @@ static bool isOneProbability(Value output, const PipelineOptions &pipeline) {
           classifyScores(output) == Scores::probabilities);
 }
 
-void chooseDefaultLoss(Model &model, ModelOptions &options) {
+LogicalResult chooseDefaultLoss(Model &model, ModelOptions &options) {
   PipelineOptions &pipeline = options.pipeline;
   useLossOfTask(model.report, options);
-  for (const TermRule &term : parseTerms(pipeline.lossTerms))
-    if (term.kind != TermRule::kMean)
-      model.report.findings.push_back(
-          (term.kind + " compares '" + term.tensor + "' with the array '" +
-           fileNameOf(term.tensor.str()) + "' of the data")
-              .str());
   if (!pipeline.lossTerms.empty() ||
       StringRef(pipeline.loss).starts_with("output:"))
-    return;
+    return success();
   auto forward = model.module->lookupSymbol<func::FuncOp>("forward");
-  const bool isDefault = !options.hasLoss && pipeline.output.empty();
+  const bool isOpen = pipeline.output.empty();
   Value output = chooseOutput(forward, model.report, pipeline.output);
-  if (output && isDefault && model.report.task.empty())
-    warnOfOtherClassHead(forward, output);
+  if (output && isOpen && model.report.task.empty()) {
+    FailureOr<Value> classes =
+        findClasses(forward, output, model.report, options);
+    if (failed(classes))
+      return failure();
+    output = *classes;
+  }
   // --num-labels tells which dimension has the classes.
   if (const int64_t classes = options.import.numLabels;
       output && classes > 1 && !pipeline.classAxis &&
@@ -188,10 +213,11 @@ void chooseDefaultLoss(Model &model, ModelOptions &options) {
                         !pipeline.classWeights.empty();
   if (options.hasLoss || asksForClasses || !output ||
       !isOneProbability(output, pipeline))
-    return;
+    return success();
   pipeline.loss = "bce";
   model.report.findings.emplace_back(
       "the output is one probability, so it is trained with --loss bce");
+  return success();
 }
 
 } // namespace partita::frontend

@@ -34,7 +34,8 @@ struct ClassHead {
 std::optional<ClassHead> classHeadOf(mlir::Value output);
 
 /// Settles what the user has left open of the loss, and says so in the report.
-void chooseDefaultLoss(Model &model, ModelOptions &options);
+/// Fails if several heads may have the classes.
+mlir::LogicalResult chooseDefaultLoss(Model &model, ModelOptions &options);
 
 } // namespace partita::frontend
 

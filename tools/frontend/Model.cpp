@@ -76,16 +76,50 @@ static OwningOpRef<ModuleOp> importUnderPins(MLIRContext &context,
   return module;
 }
 
+/// Refuses an imported model whose training would give a wrong result, unless a
+/// flag accepts that.
+static LogicalResult checkImport(Model &model, Location file,
+                                 const ModelOptions &options) {
+  nn::ImportReport &report = model.report;
+  if (options.acceptsFile) {
+    llvm::append_range(report.findings, std::exchange(report.objections, {}));
+    report.exampleSizes.clear();
+  }
+  for (const std::string &objection : report.objections)
+    emitError(file) << objection << "; --no-strict trains the file as it is";
+  // The Python package has asked for the precision already.
+  if (!options.hasPrecision && !report.isOfPackage)
+    for (auto weight : model.module->getOps<nn::VariableOp>())
+      if (weight.getRole() == nn::Role::parameter &&
+          weight.getTensorType().getElementType().isF64())
+        return emitError(file)
+               << "the weight '" << weight.getSymName()
+               << "' is in float64, but Partita computes in float32 at most; "
+                  "--precision fp32 accepts that";
+  return success(report.objections.empty());
+}
+
 static Model readFile(MLIRContext &context, StringRef path,
                       ModelOptions &options) {
   Model model;
   options.pipeline.seed = options.import.seed;
   if (!isIrFile(path)) {
+    const Location file = FileLineColLoc::get(&context, path, 0, 0);
+    if (options.import.strict && options.acceptsFile) {
+      emitError(UnknownLoc::get(&context),
+                "--strict and --no-strict contradict each other; give one");
+      return model;
+    }
     requestTensorsOfLoss(options);
     model.module = importUnderPins(context, path, options, model.report);
+    if (model.module && failed(checkImport(model, file, options)))
+      model.module = nullptr;
+    if (model.module && failed(chooseDefaultLoss(model, options)))
+      model.withoutLoss = std::move(model.module);
     if (!model.module)
       return model;
-    chooseDefaultLoss(model, options);
+    options.pipeline.mayLackGradients =
+        !model.report.isOfPackage && !options.acceptsFile;
     model.workload = describeWorkload(*model.module, path, options.pipeline);
     if (options.pipeline.machine)
       dropOtherProfiles(*options.pipeline.machine, model.workload);

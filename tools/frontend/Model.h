@@ -22,6 +22,10 @@ struct ModelOptions {
   std::optional<cost::RunSpeeds> speeds = std::nullopt;
   /// False while the loss is the default, which an exported task replaces.
   bool hasLoss = false;
+  /// True if a flag has chosen the precision, even if it is the default.
+  bool hasPrecision = false;
+  /// True if the file is trained as it is, whatever the importer objects.
+  bool acceptsFile = false;
 };
 
 /// What is wrong with the grid, or missing for the rules, or "".
@@ -37,6 +41,8 @@ struct Context : mlir::MLIRContext {
 struct Model {
   /// Null after diagnostics.
   mlir::OwningOpRef<mlir::ModuleOp> module;
+  /// The imported module if only its default loss was refused, for advice.
+  mlir::OwningOpRef<mlir::ModuleOp> withoutLoss;
   nn::ImportReport report;
   /// As `describeWorkload` says; empty for IR.
   std::string workload;

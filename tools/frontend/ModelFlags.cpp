@@ -118,8 +118,9 @@ std::string setSpeeds(StringRef path, ModelOptions &options) {
   return error.empty() ? "" : "the --metrics file of a run; " + error;
 }
 
-void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
+void bindImportOptions(CommandLine &line, ModelOptions &options,
                        DimLists &lists) {
+  nn::ImportOptions &import = options.import;
   line.heading("Model", {"model", /*identifiesRun=*/true});
   line.integer("--batch", "N",
                "global batch size, summed over ranks (default: the ONNX "
@@ -158,9 +159,14 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import,
         import.findsWeightsByStorage = given == "by-storage";
       });
   line.toggle("--strict",
-              "refuse a model whose export removed something that training "
-              "needs (default: warn)",
+              "also refuse a model that may train otherwise than its source, "
+              "as after its export has folded a batch norm (default: a note)",
               import.strict)
+      .identifiesRun(false);
+  line.toggle("--no-strict",
+              "train the file as it is, even if its export has removed "
+              "something that training needs, or a layer runs along the batch",
+              options.acceptsFile)
       .identifiesRun(false);
   line.toggle("--train-constants",
               "train all floating-point Constant and ConstantOfShape nodes, "
@@ -192,6 +198,11 @@ void shareWithImporter(CommandLine &line, ModelOptions &options) {
     options.hasLoss = true;
     return set(given);
   };
+  CommandLine::Option &precision = *line.find("--precision");
+  precision.set = [&options, set = precision.set](const std::string &given) {
+    options.hasPrecision = true;
+    return set(given);
+  };
   CommandLine::Option &seed = *line.find("--seed");
   seed.set = [&options, set = seed.set](const std::string &given) {
     std::string expected = set(given);
@@ -221,7 +232,7 @@ void shareWithImporter(CommandLine &line, ModelOptions &options) {
 void bindModelOptions(CommandLine &line, ModelOptions &options,
                       std::vector<cost::Machine> &machines, DimLists &lists) {
   PipelineOptions &pipeline = options.pipeline;
-  bindImportOptions(line, options.import, lists);
+  bindImportOptions(line, options, lists);
   bindTrainOptions(line, pipeline);
   shareWithImporter(line, options);
   plan::bindPlanOptions(line, pipeline);

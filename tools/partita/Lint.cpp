@@ -102,9 +102,7 @@ static std::string verdictOf(const Review &given,
            " problem(s), listed below";
   return "can be trained" +
          (given.isAccepted ? "" : " with " + commandOf(advice->addedFlags)) +
-         (trial.hasFailed    ? ", but not on this data"
-          : trial.isDoubtful ? ", but the data or the loss may not suit it"
-                             : "");
+         (trial.hasFailed ? ", but not on this data" : "");
 }
 
 int runLint(const Words &words) {

@@ -28,8 +28,8 @@ struct LintCommand : Compilation {
   /// `readQuietly` calls it itself.
   ///
   /// - It makes the compilation quiet, and marks it as a mere check.
-  /// - It sets `mustLearn`, so that a loss that is always 0 is an error and not
-  ///   a warning. partita train would refuse to train with that loss.
+  /// - It sets `mustLearn`, so that a loss that is always 0 is an error.
+  ///   partita train would refuse to train with that loss.
   /// - For options that only GPUs run, such as `--precision fp16`, it switches
   ///   the target to CUDA. The command that lint advises then has
   ///   `--target cuda`.

@@ -106,6 +106,11 @@ struct CommandTrial {
     frontend::CapturedDiagnostics hidden(&context);
     frontend::Model model = readModel(context, line.operands[0], line.options);
     report = std::move(model.report);
+    if (model.withoutLoss) {
+      isImported = true;
+      outputs = trainableOutputsOf(*model.withoutLoss);
+      return;
+    }
     isImported = model.module && hasWeights(*model.module) &&
                  checkInputsHaveBatch(*model.module);
     if (!isImported)
@@ -225,10 +230,17 @@ public:
   void completeLoss(const frontend::ModelOptions &options) {
     if (!trial.report.task.empty())
       return;
+    // Scores with as many classes as positions are refused without their axis.
+    if (!trial.works)
+      completeClassAxis();
     if (!options.hasLoss)
       for (const Words &loss : lossesToTry(trial, options.pipeline.output))
         if (addIfItWorks(loss))
           break;
+    completeClassAxis();
+  }
+
+  void completeClassAxis() {
     const auto output =
         llvm::find_if(trial.outputs, [&](const TrainableOutput &each) {
           return trial.output.empty() || each.name == trial.output;

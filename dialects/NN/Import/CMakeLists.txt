@@ -22,6 +22,7 @@ partita_add_library(PartitaNNImport
   MixedSamples.cpp
   NeededOutputs.cpp
   Remedies.cpp
+  SummedLoss.cpp
   Files/AbsentTensors.cpp
   Files/ClassMetadata.cpp
   Files/ExternalData.cpp

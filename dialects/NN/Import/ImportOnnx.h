@@ -39,7 +39,7 @@ enum class DropoutMode {
 
 /// Says whether a stored tensor is trained. A `tied` weight stays one tensor,
 /// although several layers share it and it looks merged by accident.
-/// A `guessed` tensor keeps the role that it has, without a warning.
+/// A `guessed` tensor keeps the role that it has, as if a flag had chosen it.
 enum class TensorRole { weight, constant, tied, guessed };
 inline constexpr llvm::StringRef kTensorRoleNames[] = {"weight", "constant",
                                                        "tied", "guessed"};
@@ -84,7 +84,8 @@ struct ImportOptions {
   /// global batch, nodes exported for inference stay frozen.
   std::optional<BatchNormMode> batchNorm;
   DropoutMode dropout = DropoutMode::asFile;
-  /// Refuse a model from which the exporter removed something training needs.
+  /// Refuse a model that may train otherwise than its source, as after the
+  /// exporter has folded a batch norm.
   bool strict = false;
   /// The output that training needs, "" for the default one. Other outputs that
   /// cannot be imported are then left out. Unset: every output is needed.
@@ -149,6 +150,11 @@ struct ImportReport {
   bool readsHubWeights = false;
   /// What the user should know, a sentence each.
   std::vector<std::string> findings;
+  /// Why training the module would give a wrong result, each with its remedy.
+  std::vector<std::string> objections;
+  /// True if Partita's Python package has written the file, which then has the
+  /// gradients of its module.
+  bool isOfPackage = false;
   /// If the import has failed or left nothing to train, it has succeeded with
   /// these further flags.
   std::vector<std::string> remedy;

@@ -296,6 +296,27 @@ void Importer::demoteUntrained() {
   }
 }
 
+void Importer::reportExportLosses() {
+  const Restoration &restored = file.restoration;
+  report.isOfPackage = restored.isOfPackage;
+  auto tell = [&](const std::string &text, std::vector<std::string> &list) {
+    if (text.empty())
+      return;
+    if (options.strict)
+      return reporter.error(text);
+    list.push_back(text);
+  };
+  // The package writes a file with omissions only under strict=False.
+  for (const std::string &omission : restored.omissions)
+    tell(omission, report.findings);
+  tell(restored.describe(restored.reshaped), report.findings);
+  tell(restored.describe(restored.lost), report.objections);
+  if (restored.hasMalformedWrites)
+    tell("no tensor is written, because the metadata partita.writes is no JSON "
+         "object of outputs and their initializers",
+         report.objections);
+}
+
 void Importer::writeFindings() {
   for (const auto &[opType, nodes] : inferenceNodes) {
     std::string shown = listNames(nodes);
@@ -312,16 +333,18 @@ void Importer::writeFindings() {
                        "nothing; --dropout=training turns them on (" +
                        shown + ")");
   }
-  if (!normsWithoutUpdate.empty())
-    emitWarning(reporter.getFileLoc())
-        << normsWithoutUpdate.size()
-        << " BatchNormalization nodes have a momentum of 1, so the trained "
-           "file keeps their old running statistics, which training no longer "
-           "uses; set that attribute to 0.9, or pass --batch-norm frozen ("
-        << listNames(normsWithoutUpdate) << ")";
-  // Only the Python package, which writes this key, knows what eval() changes.
-  if (!randomNodes.empty() &&
-      metadataOf(file.getModel(), "partita.frozen").empty())
+  // Early exporters wrote that momentum for every norm. In a file that records
+  // roles, it is the module's own.
+  if (!normsWithoutUpdate.empty() && !file.restoration.recordsRoles)
+    report.objections.push_back(
+        std::to_string(normsWithoutUpdate.size()) +
+        " BatchNormalization nodes have a momentum of 1 (" +
+        listNames(normsWithoutUpdate) +
+        "), so the trained file would keep old running statistics, which "
+        "training does not use; set that attribute to 0.9, or pass "
+        "--batch-norm frozen");
+  // Only the Python package knows what eval() changes.
+  if (!randomNodes.empty() && !file.restoration.isOfPackage)
     reporter.finding(Twine(randomNodes.size()) +
                      " nodes draw random numbers in --eval and --predict, too; "
                      "partita_torch.export keeps draws such as stochastic "
@@ -332,15 +355,7 @@ void Importer::writeFindings() {
     if (assumed.insert(each.getMessage()).second)
       reporter.finding("the model assumes " + each.getMessage() +
                        "; the program checks that for every batch");
-  std::vector<std::string> losses = file.restoration.omissions;
-  if (std::string text = file.restoration.describeLosses(); !text.empty())
-    losses.push_back(text);
-  for (const std::string &loss : losses) {
-    if (options.strict)
-      reporter.error(loss);
-    else
-      emitWarning(reporter.getFileLoc()) << loss;
-  }
+  reportExportLosses();
   if (any_of(data.inputs, std::mem_fn(&DataInput::addsBatch)))
     reporter.finding(
         "the file computes one sample, and is mapped over a batch of " +

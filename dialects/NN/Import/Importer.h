@@ -221,9 +221,14 @@ private:
   void blameShapes();
   /// Follows a traced batch to the Reshape nodes, whose targets repeat it.
   void learnTargets();
-  /// Warns if a layer runs along the batch as if it were time; see
+  /// Objects if a layer runs along the batch as if it were time; see
   /// MixedSamples.cpp.
   void checkBatchHoldsSamples();
+  /// Objects if a loss that was traced for one sample is no mean over samples;
+  /// see SummedLoss.cpp.
+  void checkLossesAreMeans();
+  /// Reports what the export has changed or left out.
+  void reportExportLosses();
   void listFloat32Nodes();
   void demoteUntrained();
   /// Gives every tensor of the state dict a variable; see ModuleState.cpp.

@@ -168,11 +168,11 @@ void Importer::recordOpenAxes(ArrayRef<const onnx::ValueInfoProto *> outputs,
               .shape()
               .dim(int(axis))
               .dim_value() == 1)
-        emitWarning(reporter.getFileLoc())
-            << "--shape enlarges dimension " << axis << " of input "
-            << quote(input.proto->name())
-            << " from 1; a graph for one frame of a stream may then apply the "
-               "result of one frame to all, so check its outputs at that size";
+        reporter.finding(
+            "--shape enlarges dimension " + Twine(axis) + " of input " +
+            quote(input.proto->name()) +
+            " from 1; a graph for one frame of a stream may then apply the "
+            "result of one frame to all, so check its outputs at that size");
     if (opensBatch && input.batchAxis)
       axes.push_back(*input.batchAxis);
     record(*input.proto, axes);
@@ -232,6 +232,7 @@ void Importer::finishFunction() {
                                  results);
   if (data.findOverruled())
     recordOpenAxes(outputs, results);
+  checkLossesAreMeans();
   if (data.tracedBatch == 1)
     mapOverSamples(function, data, options.batch);
   else
@@ -239,16 +240,9 @@ void Importer::finishFunction() {
   Block &body = function.front();
   function.setType(builder.getFunctionType(
       body.getArgumentTypes(), body.getTerminator()->getOperandTypes()));
-  for (auto [index, output] : enumerate(outputs)) {
+  for (auto [index, output] : enumerate(outputs))
     function.setResultAttr(index, kNameAttr,
                            builder.getStringAttr(output->name()));
-    if (data.tracedBatch == 1 && options.trainedOutput == output->name() &&
-        shapeOf(results[index]).empty())
-      emitWarning(reporter.getFileLoc())
-          << "output " << quote(output->name())
-          << " was traced for one sample; as a loss it is averaged over the "
-             "samples, even if the model sums it or weighs it by their labels";
-  }
 
   // Folding and decompositions leave operations behind that nothing reads.
   for (Operation &op : make_early_inc_range(reverse(body)))

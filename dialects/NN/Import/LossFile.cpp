@@ -42,7 +42,8 @@ public:
               ImportReport &report)
       : file(file), given(given), name(sys::path::filename(file.getPath())),
         reporter(file.getContext(), file.getPath(), report.findings),
-        symbols(module), forward(symbols.lookup<func::FuncOp>("forward")),
+        objections(report.objections), symbols(module),
+        forward(symbols.lookup<func::FuncOp>("forward")),
         builder(forward.front().getTerminator()),
         batch(batchOf(forward).value_or(1)) {}
 
@@ -63,6 +64,7 @@ private:
   const ImportOptions &given;
   const std::string name;
   Reporter reporter;
+  std::vector<std::string> &objections;
   SymbolTable symbols;
   func::FuncOp forward;
   OpBuilder builder;
@@ -250,22 +252,24 @@ LogicalResult LossInliner::run() {
       sizeTarget(input);
   if (reporter.failed())
     return failure();
-  if (options.batch > 0)
-    emitWarning(reporter.getFileLoc())
-        << "the loss has a fixed batch of 1, so it gets each sample alone and "
-           "is averaged; give it a dynamic batch to see all samples";
 
   options.findsWeightsByStorage = true;
   options.batchNorm = BatchNormMode::frozen;
   options.strict = given.strict;
   options.fuseRecurrent = given.fuseRecurrent;
   options.remapIndices = given.remapIndices;
+  const auto &outputs = file.getModel().graph().output();
+  if (!outputs.empty())
+    options.lossTensors = {listsName(outputs, "loss") ? "loss"
+                                                      : outputs[0].name()};
   // What the import finds is about weights, which a loss does not have.
-  ImportReport unused;
-  Reporter errors(file.getContext(), file.getPath(), unused.findings);
-  OwningOpRef<ModuleOp> imported = importFile(file, options, errors, unused);
+  ImportReport ofLoss;
+  Reporter errors(file.getContext(), file.getPath(), ofLoss.findings);
+  OwningOpRef<ModuleOp> imported = importFile(file, options, errors, ofLoss);
   if (!imported)
     return failure();
+  for (const std::string &objection : ofLoss.objections)
+    objections.push_back("in the loss " + quote(name) + ", " + objection);
   auto loss = imported->lookupSymbol<func::FuncOp>("forward");
   for (BlockArgument input : loss.getArguments())
     if (!input.use_empty())
@@ -309,6 +313,7 @@ LogicalResult LossFiles::open(ImportOptions &ofModel) {
     restoreModule(file);
     // Nothing of a loss is trained, so folded weights are no harm.
     file.restoration.lost.clear();
+    file.restoration.reshaped.clear();
     onnx::GraphProto &loss = *file.getModel().mutable_graph();
     erase_if(*loss.mutable_input(), [&](const onnx::ValueInfoProto &input) {
       return listsName(loss.initializer(), input.name());

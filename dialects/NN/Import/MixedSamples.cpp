@@ -5,13 +5,17 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Warns if the dimension that was taken for the batch seems to be time.
+// Objects if the dimension that was taken for the batch is time.
 //
 // The importer takes the first dynamic dimension of an input for the batch. In
 // a model of a single recording, such as a GRU over [time, 1, features], that
 // dimension is time. The model still imports, but training would feed it
 // shuffled samples as its time steps. The sign of this is a layer that combines
 // neighbouring elements along the supposed batch.
+//
+// Such a layer mixes nothing if its operand is the same for all samples. For
+// example, timm's csatv2 has an attention along the batch, but it reads a layer
+// norm over one channel, whose result is its bias.
 //
 //===----------------------------------------------------------------------===//
 
@@ -41,13 +45,42 @@ static bool runsAlong(OpOperand &operand, int dim) {
   return map.kind != DimMap::direct && map.extent > 1;
 }
 
+/// True if `op` is x - mean(x) with means of single elements, and thus 0.
+static bool subtractsItself(Operation *op) {
+  auto difference = dyn_cast<SubOp>(op);
+  if (!difference)
+    return false;
+  Value mean = difference.getB();
+  if (shapeOf(mean) != shapeOf(difference.getA()))
+    return false;
+  while (mean != difference.getA()) {
+    Operation *source = mean.getDefiningOp();
+    auto reduce = dyn_cast_or_null<ReduceOp>(source);
+    const bool keepsElements = reduce && reduce.getScale().isExactlyValue(1) &&
+                               tensorType(reduce.getX()).getNumElements() ==
+                                   tensorType(mean).getNumElements();
+    if (!keepsElements && !isa_and_nonnull<ReshapeOp>(source))
+      return false;
+    mean = source->getOperand(0);
+  }
+  return true;
+}
+
 static Operation *findLayerAlongBatch(func::FuncOp function) {
   const BatchFactors batches(function);
-  for (Operation &op : function.front())
-    for (OpOperand &operand : op.getOpOperands())
+  llvm::DenseSet<Value> ofData(function.args_begin(), function.args_end());
+  for (Operation &op : function.front()) {
+    if (subtractsItself(&op))
+      continue;
+    for (OpOperand &operand : op.getOpOperands()) {
+      if (!ofData.contains(operand.get()))
+        continue;
+      ofData.insert(op.result_begin(), op.result_end());
       if (const std::optional<Factor> batch = batches.of(operand.get());
           batch && runsAlong(operand, batch->dim))
         return &op;
+    }
+  }
   return nullptr;
 }
 
@@ -75,12 +108,12 @@ void Importer::checkBatchHoldsSamples() {
     advice += " --shape " + quote(value);
   }
   report.exampleSizes = flags;
-  emitWarning(reporter.getFileLoc())
-      << "layer " << quote(LayerName::of(layer->getLoc()).name)
-      << " runs along the dimension that is taken for the batch, so shuffled "
-         "samples would be its steps; if that dimension is time, give the "
-         "length of your samples as in"
-      << advice;
+  report.objections.push_back(
+      "layer " + quote(LayerName::of(layer->getLoc()).name) +
+      " runs along the dimension that is taken for the batch, so shuffled "
+      "samples would be its steps; if that dimension is time, give the length "
+      "of your samples as in" +
+      advice);
 }
 
 } // namespace partita::nn::importer

@@ -134,12 +134,9 @@ importNeededOutputs(const Graph &graph, const Restoration &restored,
     if (why.empty())
       continue;
     llvm::erase(kept, output);
-    (emitWarning(reporter.getFileLoc())
-     << "output " << quote(output->name())
-     << " is left out of predictions; training needs " << quote(trained->name())
-     << " only")
-            .attachNote()
-        << why;
+    reporter.finding("output " + quote(output->name()) +
+                     " is left out of predictions, and training needs " +
+                     quote(trained->name()) + " only: " + why);
   }
   return import(graph.restrictedTo(kept), reporter, report);
 }

@@ -60,7 +60,7 @@ void partita::reportChange(const EvaluationSummary &before,
   if (hasHigherLoss(before, after) || hasLowerAccuracy(before, after) ||
       hasLowerDice)
     std::fprintf(stderr,
-                 "warning: the model %s is worse than the one that the run "
+                 "note: the model %s is worse than the one that the run "
                  "began with: %s on %s; try a smaller --lr or fewer steps, and "
                  "check the labels and the loss\n",
                  result.c_str(), change.str().c_str(), samples.c_str());

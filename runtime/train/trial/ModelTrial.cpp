@@ -16,7 +16,9 @@
 // formats on a few samples each, since a wrong format may only weaken the
 // model. If the model does not beat the constant, or another format is clearly
 // better, the closer look follows. It evaluates 64 samples, tries every pixel
-// format and loss that TrialCauses.h lists, and warns.
+// format and loss that TrialCauses.h lists. It stops the run if one of them
+// measurably helps. A model that merely loses to the constant may be meant to
+// learn something new, and is trained.
 //
 // For example, a model that expects pixels up to 255 gets them up to 1. Its
 // loss on the first batches is 13, and the frequencies of its three classes
@@ -27,14 +29,12 @@
 
 #include "train/loop/Callback.h"
 #include "train/loop/ForwardBatches.h"
-#include "train/metrics/Answers.h"
 #include "train/metrics/BeforeAndAfter.h"
 #include "train/trial/RandomWeights.h"
 #include "train/trial/TrialCauses.h"
 
 #include <algorithm>
 #include <cmath>
-#include <cstdio>
 #include <numeric>
 #include <sstream>
 
@@ -63,11 +63,6 @@ struct Findings {
   /// The labels of more samples, which improve the estimate of the constant.
   Rows furtherLabels;
   std::vector<Remedy> remedies;
-  /// The predicted classes, if the model is a classifier and loses to the
-  /// constant.
-  std::optional<Answers> answers;
-  /// True if the values of the last layer do not show that it is trained.
-  bool mayBeUntrained = false;
 
   /// True if the model is no better than the constant. It is false if the
   /// constant's loss is 0, since labels that are all ignored or all equal tell
@@ -117,15 +112,15 @@ private:
   /// True if one of the usual pixel formats is clearly better. Evaluates at
   /// most `spareSamples` samples in all.
   bool findsBetterPixels(std::int64_t spareSamples);
+  /// Throws `AgreedError` if a flag helps.
   void lookCloser();
   void tryPixels();
   void tryLosses();
-  void tryOtherNeighbours();
   std::string describeLosses(std::size_t output) const;
-  /// True if an output deserves a warning although no flag has helped.
-  bool isInexplicablyBad(const Findings &own) const;
-  std::string adviseWithoutRemedy(std::size_t output) const;
-  void warn(std::size_t output);
+  /// Returns the flags that help an output, with their losses.
+  std::string describeRemedies(std::size_t output);
+  /// Puts the losses into the status of the run.
+  void recordFigures();
   /// Returns the outputs to try, and makes their findings.
   std::vector<ScoredOutput> chooseOutputs();
 
@@ -134,8 +129,6 @@ private:
   std::int64_t seenSamples = 0;
   /// Has an element for each output.
   std::vector<Findings> findings;
-  /// True if the loss of a sample depends on the others in its batch.
-  bool mixesSamples = false;
 };
 
 } // namespace
@@ -227,7 +220,11 @@ void ModelTrial::tryPixels() {
         TrialBatches::samplesFrom(0, seenSamples, &remedy.format));
     for (std::size_t i = 0; i < findings.size() && !run.signal; ++i)
       if (const double loss = tried[i].losses.mean();
-          findings[i].isImprovedBy(tried[i]))
+          findings[i].isImprovedBy(tried[i]) &&
+          // Smaller pixels also bring a model that knows nothing down to the
+          // loss of the constant.
+          surelyExceeds(findings[i].constant, tried[i].losses,
+                        findings[i].constant.mean()))
         findings[i].remedies.push_back(
             {loss / findings[i].constant.mean(),
              textOf(loss) + " with " + remedy.flags});
@@ -244,8 +241,6 @@ void ModelTrial::tryLosses() {
     if (scores.empty() || run.signal)
       continue;
     const Dims dims = batches->shapeOf(output);
-    if (output.classifies())
-      own.answers.emplace(output, dims, scores, own.seen.labels);
     for (const auto &[flags, model, constant] : listLossRemedies(
              output, dims, scores, own.seen.labels, own.furtherLabels))
       if (model.mean() < constant.mean() &&
@@ -257,36 +252,27 @@ void ModelTrial::tryLosses() {
   }
 }
 
-/// Evaluates one batch in reverse order, and sets `mixesSamples` if that
-/// changes the samples' losses. This happens if the model's time dimension was
-/// mistaken for the batch.
-void ModelTrial::tryOtherNeighbours() {
-  if (!batches->choosesSamples())
-    return;
-  TrialBatches::Samples samples = TrialBatches::samplesFrom(
-      0, std::min(seenSamples, batches->program.inputBatch()));
-  std::reverse(samples.begin(), samples.end());
-  const Measurements reversed = batches->measure(samples);
-  constexpr double kBeyondRounding = 0.02;
-  for (std::size_t i = 0; i < findings.size() && !run.signal; ++i) {
-    const std::vector<double> &before = findings[i].seen.losses.means,
-                              &after = reversed[i].losses.means;
-    double change = 0;
-    for (std::size_t k = 0; k < after.size(); ++k)
-      change += std::abs(after[k] - before[samples[k].place]);
-    mixesSamples |= change > kBeyondRounding * double(after.size()) *
-                                 reversed[i].losses.mean();
-  }
-}
-
 void ModelTrial::lookCloser() {
   see(kSamplesOfCloserLook);
   tryPixels();
   tryLosses();
-  tryOtherNeighbours();
-  if (run.isFirst() && !run.signal)
-    for (std::size_t i = 0; i < findings.size(); ++i)
-      warn(i);
+  std::string causes;
+  for (std::size_t i = 0; i < findings.size() && run.isFirst() && !run.signal;
+       ++i)
+    if (!findings[i].remedies.empty())
+      causes += describeLosses(i) + describeRemedies(i) + "; ";
+  const RankLog::Doing doing(run.log, Activity::ranks);
+  causes = agreeOnText(run.world, causes);
+  if (causes.empty())
+    return;
+  if (run.isFirst()) {
+    recordFigures();
+    run.job.findings["fit"] = "doubtful";
+  }
+  throw AgreedError("the data or the loss does not suit the model: on " +
+                    std::to_string(seenSamples) + " samples of " +
+                    batches->data.name + ", " + causes +
+                    "change that, or pass --try-first off if the run is right");
 }
 
 std::string ModelTrial::describeLosses(std::size_t output) const {
@@ -296,47 +282,8 @@ std::string ModelTrial::describeLosses(std::size_t output) const {
          textOf(findings[output].constant.mean()) + " for a constant answer";
 }
 
-bool ModelTrial::isInexplicablyBad(const Findings &own) const {
-  // Random weights do worse than a constant too, but seldom by this factor.
-  constexpr double kFactorOfRandomWeights = 3;
-  const double unit = own.constant.mean();
-  // A model whose answers are mostly right is only overconfident, and
-  // fine-tuning does it no harm.
-  if (!own.losesToConstant() ||
-      !surelyExceeds(own.seen.losses, own.constant, unit) ||
-      (own.answers && own.answers->areMostlyRight()))
-    return false;
-  if (own.answers && own.answers->findRenumbering())
-    return true;
-  return !own.mayBeUntrained &&
-         (own.seen.losses.mean() > kFactorOfRandomWeights * unit ||
-          !hasOnlyRandomWeights(run.job));
-}
-
-std::string ModelTrial::adviseWithoutRemedy(std::size_t output) const {
-  if (const std::optional<Answers> &answers = findings[output].answers)
-    if (const auto other = answers->findRenumbering())
-      return "its answers follow the labels under other numbers, such as " +
-             std::to_string(other->first) + " for the label " +
-             std::to_string(other->second) +
-             ", so number the labels as the model does";
-  return std::string("check how the model's makers prepare its inputs and its "
-                     "labels") +
-         (batches->outputs[output].kind == LossKind::crossEntropy
-              ? ". Another number of classes needs --num-labels"
-              : "") +
-         ". If the model is to learn something new, --try-first off ends this "
-         "warning";
-}
-
-void ModelTrial::warn(std::size_t output) {
+std::string ModelTrial::describeRemedies(std::size_t output) {
   std::vector<Remedy> &remedies = findings[output].remedies;
-  if (remedies.empty() && !isInexplicablyBad(findings[output]))
-    return;
-  std::string text =
-      "the data or the loss probably does not suit the model: on " +
-      std::to_string(seenSamples) + " samples of " + batches->data.name + ", " +
-      describeLosses(output);
   constexpr std::size_t kMostNamed = 3;
   // Of remedies that are about as good, the one with the fewest flags leads.
   std::stable_sort(remedies.begin(), remedies.end(),
@@ -344,16 +291,17 @@ void ModelTrial::warn(std::size_t output) {
                      return std::floor(a.share / kClearShare) <
                             std::floor(b.share / kClearShare);
                    });
+  std::string text;
   for (std::size_t i = 0; i < std::min(remedies.size(), kMostNamed); ++i)
     text += (i == 0 ? "; it is " : ", or ") + remedies[i].text;
-  if (mixesSamples)
-    text += "; the answer for a sample depends on the others in its batch, so "
-            "that dimension may be time: mark the batch with N in --shape";
-  if (remedies.empty())
-    text += "; " + adviseWithoutRemedy(output);
-  std::fflush(stdout);
-  std::fprintf(stderr, "warning: %s\n", text.c_str());
-  run.job.findings["fit"] = "doubtful";
+  return text;
+}
+
+void ModelTrial::recordFigures() {
+  std::string text = "on " + std::to_string(seenSamples) + " samples";
+  for (std::size_t i = 0; i < findings.size(); ++i)
+    text += (i == 0 ? ", " : "; ") + describeLosses(i);
+  run.job.findings["tried"] = text;
 }
 
 std::vector<ScoredOutput> ModelTrial::chooseOutputs() {
@@ -361,11 +309,10 @@ std::vector<ScoredOutput> ModelTrial::chooseOutputs() {
   for (ScoredOutput &output : scoredOutputsOf(program)) {
     if (output.kind == LossKind::own)
       continue;
-    const Untrained head = judgeHead(run, output);
-    if (head == Untrained::yes && options.tryFirst != "all")
+    if (options.tryFirst != "all" && hasUntrainedHead(run, output))
       continue;
     outputs.push_back(std::move(output));
-    findings.emplace_back().mayBeUntrained = head != Untrained::no;
+    findings.emplace_back();
   }
   return outputs;
 }
@@ -387,13 +334,10 @@ void ModelTrial::onTrainBegin() {
   }
   if (!run.isFirst() || run.signal)
     return;
-  std::string text = "on " + std::to_string(seenSamples) + " samples";
-  for (std::size_t i = 0; i < findings.size(); ++i) {
-    text += (i == 0 ? ", " : "; ") + describeLosses(i);
-    findings[i].furtherLabels = findings[i].seen.labels = {};
-  }
-  run.job.findings["tried"] = text;
-  run.job.findings.emplace("fit", "plausible");
+  recordFigures();
+  run.job.findings["fit"] = "plausible";
+  for (Findings &own : findings)
+    own.furtherLabels = own.seen.labels = {};
 }
 
 /// Evaluates the trial's first batch again, and reports its loss before and

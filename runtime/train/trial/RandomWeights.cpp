@@ -5,10 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// An untrained model does worse than a constant answer, and --try-first should
-// not warn about that. The matrices of such a model are drawn from a uniform or
-// normal distribution around 0. That alone proves little, since a head that was
-// tuned briefly still looks so. But a single step of training makes the
+// An untrained model does worse than a constant answer, and --try-first need
+// not look for a cause. The matrices of such a model are drawn from a uniform
+// or normal distribution around 0. That alone proves little, since a head that
+// was tuned briefly still looks so. But a single step of training makes the
 // elements of a zero bias differ, and moves some weight out of the range of a
 // uniform initialization. So a head counts as untrained only if it also has a
 // constant vector, or a matrix that just fills such a range.
@@ -44,8 +44,6 @@ public:
     return std::count_if(dims.begin(), dims.end(),
                          [](std::int64_t size) { return size > 1; }) <= 1;
   }
-
-  bool isOneZero() const { return values.size() == 1 && values[0] == 0; }
 
   /// True for equal numbers, such as a new bias or scale.
   bool isFilled() const {
@@ -99,32 +97,27 @@ private:
 
 } // namespace
 
-static Untrained judgeOwnValues(const Job &job, const ScoredOutput &output) {
-  Untrained verdict = Untrained::no;
+static bool seesUntrainedHead(const Job &job, const ScoredOutput &output) {
+  bool isUntrained = false;
   for (const Variable &variable : job.program.variables) {
     if (std::count(output.head.begin(), output.head.end(),
                    variable.tensor.name) == 0)
       continue;
     const WeightSample sample(job, variable);
     if (!sample.looksRandom())
-      return Untrained::no;
-    // A single bias of 0 proves little, since a ranking loss leaves it at 0
-    // even in training.
-    if (sample.isOneZero())
-      verdict = std::max(verdict, Untrained::perhaps);
-    else if (sample.fillsUniformRange() ||
-             (sample.isVector() && sample.isFilled()))
-      verdict = Untrained::yes;
+      return false;
+    isUntrained |=
+        sample.fillsUniformRange() || (sample.isVector() && sample.isFilled());
   }
-  return verdict;
+  return isUntrained;
 }
 
-Untrained partita::judgeHead(RankContext &run, const ScoredOutput &output) {
+bool partita::hasUntrainedHead(RankContext &run, const ScoredOutput &output) {
   // In a pipeline, only the last stage may have the head's values.
-  auto verdict = std::int64_t(judgeOwnValues(run.job, output));
+  std::int64_t isUntrained = seesUntrainedHead(run.job, output) ? 1 : 0;
   const RankLog::Doing doing(run.log, Activity::ranks);
-  run.world.maximum(&verdict, 1);
-  return Untrained(verdict);
+  run.world.maximum(&isUntrained, 1);
+  return isUntrained != 0;
 }
 
 bool partita::triesModel(const RankContext &run) {
@@ -134,13 +127,4 @@ bool partita::triesModel(const RankContext &run) {
                                settingOf(run.program, "--init").empty());
   return options.tryFirst != "off" && run.state.step == 0 && !hasNewWeights &&
          !options.data.synthetic;
-}
-
-bool partita::hasOnlyRandomWeights(const Job &job) {
-  const std::vector<Variable> &all = job.program.variables;
-  return std::all_of(all.begin(), all.end(), [&](const Variable &variable) {
-    return (variable.role != Role::parameter &&
-            variable.role != Role::frozen) ||
-           WeightSample(job, variable).looksRandom();
-  });
 }

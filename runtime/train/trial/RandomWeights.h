@@ -13,20 +13,13 @@
 
 namespace partita {
 
-/// Whether weights are untrained, judging by their values.
-enum class Untrained : std::uint8_t { no, perhaps, yes };
-
 /// True if --try-first should evaluate the model: the run is about to take its
 /// first step on real data, and no flag has initialized weights anew.
 bool triesModel(const RankContext &run);
 
-/// Returns whether the last layer before `output` is untrained. All ranks call
-/// this.
-Untrained judgeHead(RankContext &run, const ScoredOutput &output);
-
-/// True if every initial weight looks like a random initialization around 0, or
-/// is a constant.
-bool hasOnlyRandomWeights(const Job &job);
+/// True if the values of the last layer before `output` show that it is
+/// untrained. All ranks call this.
+bool hasUntrainedHead(RankContext &run, const ScoredOutput &output);
 
 } // namespace partita
 

@@ -4,7 +4,6 @@
 // CHECK: partita.token_input = "text"
 // CHECK-LABEL: func.func @step
 // CHECK-NEXT: nn.cross_entropy %arg2, %arg3 {axis = 2 : i64, reweighted}
-// expected-warning @+1 {{does not read padding from input 'pad_mask'}}
 func.func @forward(%t: tensor<2x3xi32> {nn.name = "text"}, %m: tensor<2x3xi1> {nn.name = "pad_mask"}, %x: tensor<2x3x5xf32>) -> tensor<2x3x5xf32> {
   return %x : tensor<2x3x5xf32>
 }

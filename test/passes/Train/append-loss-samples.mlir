@@ -1,4 +1,4 @@
-// Results without a row per sample are left out of predictions, with a warning;
+// Results without a row per sample are left out of predictions, with a remark;
 // one that is the loss is evaluated by its terms, or else by batch.
 // RUN: split-file %s %t
 // RUN: partita-opt %t/predict.mlir -split-input-file -verify-diagnostics -partita-append-loss | FileCheck %t/predict.mlir
@@ -12,7 +12,8 @@
 // CHECK-LABEL: func.func @predict(
 // CHECK-SAME: -> (tensor<4x3xf32> {nn.name = "y"}, tensor<4x1xf32> {nn.name = "z", test.kept})
 // CHECK: return %{{.*}}, %{{.*}} : tensor<4x3xf32>, tensor<4x1xf32>
-// expected-warning @+1 {{output 'mean' with type 'tensor<1x3xf32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
+// expected-remark @+2 {{output 'mean' with type 'tensor<1x3xf32>' is left out of predictions}}
+// expected-note @+1 {{its first dimension is not the batch of 4 samples}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<1x3xf32> {nn.name = "mean"}, tensor<f32> {nn.name = "all"}, tensor<4x1xf32> {nn.name = "z", test.kept}) {
   %y = nn.relu %x : tensor<4x3xf32>
   %s = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4x3xf32>
@@ -29,7 +30,8 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) 
 // CHECK-LABEL: func.func @eval(
 // CHECK-NOT: metric:
 // CHECK-LABEL: func.func @predict(
-// expected-warning @+1 {{output 'total' is left out of the evaluation: it needs the input 'extra', which neither the loss nor a prediction reads}}
+// expected-remark @+2 {{output 'total' is left out of the evaluation}}
+// expected-note @+1 {{it needs the input 'extra', which neither the loss nor a prediction reads}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}, %e: tensor<4xf32> {nn.name = "extra", nn.batch_dim = 0 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<f32> {nn.name = "total"}) {
   %t = nn.reduce sum %e {axes = array<i64: 0>} : tensor<4xf32>
   return %x, %t : tensor<4x3xf32>, tensor<f32>
@@ -40,7 +42,8 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}, 
 // The batch need not be the first argument's, nor its first dimension.
 // CHECK-LABEL: func.func @predict(
 // CHECK-SAME: -> (tensor<4x3xf32> {nn.name = "y"})
-// expected-warning @+1 {{output 'w' with type 'tensor<3x4xf32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
+// expected-remark @+2 {{output 'w' with type 'tensor<3x4xf32>' is left out of predictions}}
+// expected-note @+1 {{its first dimension is not the batch of 4 samples}}
 func.func @forward(%w: tensor<3x4xf32> {nn.name = "v"}, %x: tensor<3x4xf32> {nn.name = "x", nn.batch_dim = 1 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<3x4xf32> {nn.name = "w"}) {
   %y = nn.transpose %x {permutation = array<i64: 1, 0>} : tensor<3x4xf32>
   return %y, %w : tensor<4x3xf32>, tensor<3x4xf32>

@@ -197,7 +197,6 @@ func.func @step(%x: tensor<3xf32>) -> tensor<f32> {
 // -----
 
 // CHECK: nn.variable @unused buffer
-// expected-warning @+1 {{parameter 'unused' does not influence the loss and keeps its value}}
 nn.variable @unused parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 // CHECK-LABEL: func.func @step

@@ -36,7 +36,6 @@ static DataTrial runAndRead(const std::string &program, const Flags &flags) {
     return trial;
   }
   trial.messages = process.output;
-  trial.isDoubtful = memberOf(ending, "fit") == "doubtful";
   trial.summary = stringOrEmpty(memberOf(ending, "tried"));
   if (trial.summary.empty())
     trial.summary = "the data can be read; there is nothing to compare for new "

@@ -20,8 +20,6 @@ struct DataTrial {
   /// The warnings that the program has printed, or its error if `hasFailed`.
   std::string messages = {};
   bool hasFailed = false;
-  /// True if the program has warned that the data or the loss does not suit.
-  bool isDoubtful = false;
 };
 
 /// Runs the executable `program` with --try-first=all on the training data of

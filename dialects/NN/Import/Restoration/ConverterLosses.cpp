@@ -63,16 +63,17 @@ void findConverterLosses(const ModelFile &file, GraphEditor &editor) {
       // Keras's layer norm calls its last steps "batchnorm", too.
       if (isShift && namesBatchNorm(input) &&
           !StringRef(input).contains("ReadVariable"))
-        editor.lose(kFoldedBatchNorm, input);
+        editor.noteReshaped(kFoldedBatchNorm, input);
       else if (isLayer && slot == 1 && !hasBias && isUntrained(file, *tensor))
         untrained.push_back(input);
     }
   }
   if (!hasBias)
     for (StringRef name : untrained)
-      editor.lose("seems to have dropped the biases and scales of an untrained "
-                  "model, which were all 0 or 1",
-                  name);
+      editor.noteReshaped(
+          "seems to have dropped the biases and scales of an untrained "
+          "model, which were all 0 or 1",
+          name);
 }
 
 } // namespace partita::nn::importer

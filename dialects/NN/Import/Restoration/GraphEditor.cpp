@@ -211,10 +211,17 @@ std::string GraphEditor::reshape(const std::string &value,
   return addNode("Reshape", {value, ints(target)}).output(0);
 }
 
-void GraphEditor::lose(StringRef what, StringRef name) {
-  std::vector<std::string> &names = result.lost[what.str()];
+static void addOnce(std::vector<std::string> &names, StringRef name) {
   if (!is_contained(names, name))
     names.push_back(name.str());
+}
+
+void GraphEditor::lose(StringRef what, StringRef name) {
+  addOnce(result.lost[what.str()], name);
+}
+
+void GraphEditor::noteReshaped(StringRef what, StringRef name) {
+  addOnce(result.reshaped[what.str()], name);
 }
 
 static void eraseReads(const GraphProto &graph, StringSet<> &names) {

@@ -69,8 +69,9 @@ public:
                              const ::onnx::NodeProto *user = nullptr);
   std::string reshape(const std::string &value, llvm::ArrayRef<int64_t> shape);
 
-  /// Notes a loss that cannot be undone.
+  /// These note what cannot be undone, in Restoration::lost and ::reshaped.
   void lose(llvm::StringRef what, llvm::StringRef name);
+  void noteReshaped(llvm::StringRef what, llvm::StringRef name);
 
   /// Inserts the new nodes, and drops cleared nodes and replaced initializers.
   void finish();

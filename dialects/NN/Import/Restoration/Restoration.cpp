@@ -47,10 +47,8 @@ static void readStepMetadata(const ModelProto &model, Restoration &result) {
   if (!parseJson(text, writes) && writes.is_object())
     for (const auto &[output, name] : writes.items())
       result.writes[output] = stringOrEmpty(name);
-  else if (!text.empty())
-    result.omissions.emplace_back(
-        "no tensor is written, because the metadata partita.writes is no JSON "
-        "object of outputs and their initializers");
+  else
+    result.hasMalformedWrites = !text.empty();
 }
 
 static void readPackageMetadata(const ModelProto &model, Restoration &result) {
@@ -76,8 +74,8 @@ void restoreModule(ModelFile &file) {
       any_of(model.graph().initializer(), [](const TensorProto &tensor) {
         return StringRef(tensor.name()).starts_with("onnx::");
       });
-  result.recordsRoles =
-      !signature.empty() || !metadataOf(model, "partita.frozen").empty();
+  result.isOfPackage = !metadataOf(model, "partita.frozen").empty();
+  result.recordsRoles = !signature.empty() || result.isOfPackage;
   readStepMetadata(model, result);
   GraphEditor editor(file, result);
   if (!result.isFromPyTorch)
@@ -98,11 +96,11 @@ void restoreModule(ModelFile &file) {
   editor.finish();
 }
 
-std::string Restoration::describeLosses() const {
-  if (lost.empty())
+std::string Restoration::describe(const Changes &changes) const {
+  if (changes.empty())
     return "";
   SmallVector<std::string> parts;
-  for (const auto &[what, names] : lost)
+  for (const auto &[what, names] : changes)
     parts.push_back(what + " (" + quoteSome(names) + ")");
   if (!isFromPyTorch)
     return "the converter " + join(parts, ", and ") +

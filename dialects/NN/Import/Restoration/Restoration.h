@@ -50,6 +50,8 @@ struct Restoration {
   bool isFromPyTorch = false;
   /// True if the export says of each tensor whether it is a parameter.
   bool recordsRoles = false;
+  /// True if Partita's Python package has written the file.
+  bool isOfPackage = false;
   /// True if `restoreSharing` has changed the model.
   bool hasOtherSharing = false;
   /// The copies that it has made of merged tensors.
@@ -73,8 +75,13 @@ struct Restoration {
   std::map<std::string, std::string> writes;
   /// The Python package has found these parts of the step that no graph keeps.
   std::vector<std::string> omissions;
+  /// True if the metadata partita.writes cannot be read.
+  bool hasMalformedWrites = false;
   /// What cannot be undone: the names concerned, by what happened to them.
-  std::map<std::string, std::vector<std::string>> lost;
+  using Changes = std::map<std::string, std::vector<std::string>>;
+  /// Training needs what is `lost`. After what is `reshaped`, the file is a
+  /// whole model, which only has other parameters than its source.
+  Changes lost, reshaped;
 
   const ModuleTensor *find(llvm::StringRef name) const {
     auto found = tensors.find(name.str());
@@ -86,8 +93,8 @@ struct Restoration {
         writes, [&](const auto &write) { return write.second == name; });
   }
 
-  /// One sentence on all that is lost and how to export instead, or "".
-  std::string describeLosses() const;
+  /// One sentence on the changes and how to export instead, or "".
+  std::string describe(const Changes &changes) const;
 };
 
 /// Rewrites the model of `file` and fills its `restoration`. Whatever is

@@ -282,7 +282,7 @@ std::string ParameterRestorer::restoreFolded(const NodeProto &node,
   // initialisation makes likely.
   if (!isNew && !is_contained(fx.values, tensor.name()) && isSlice(folded) &&
       editor.isSplat(tensor))
-    editor.lose("merged equal slices of parameters", folded.parameter);
+    editor.noteReshaped("merged equal slices of parameters", folded.parameter);
   if (isNew)
     entry->second = unfold(editor, folded);
   return entry->second;
@@ -352,9 +352,9 @@ void ParameterRestorer::restoreBias(NodeProto &node, const FxNode &fx) {
 
 /// A layer with its batch norm folded in trains as it is, with its own bias.
 void ParameterRestorer::keepFusedLayer(NodeProto &node, const FxNode &fx) {
-  editor.lose(kFoldedBatchNorm, fx.scope.empty()
-                                    ? StringRef(node.name())
-                                    : StringRef(fx.scope).drop_back());
+  editor.noteReshaped(kFoldedBatchNorm, fx.scope.empty()
+                                            ? StringRef(node.name())
+                                            : StringRef(fx.scope).drop_back());
   for (int slot = 1; slot < node.input_size(); ++slot) {
     const TensorProto *tensor = editor.find(node.input(slot));
     if (tensor && kept.contains(tensor->name()))
@@ -403,7 +403,7 @@ void ParameterRestorer::visit(NodeProto &node) {
     if (value.empty()) {
       value = keep(node.input(slot));
       for (StringRef name : parametersIn(value)) {
-        editor.lose("folded arithmetic into parameters", name);
+        editor.noteReshaped("folded arithmetic into parameters", name);
         kept.insert(name);
       }
     }

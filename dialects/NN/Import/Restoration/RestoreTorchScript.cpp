@@ -117,8 +117,8 @@ std::string TorchScriptRestorer::restoreUse(const NodeProto &node, int slot,
     return name.empty() ? "" : editor.restoreTransposed(name, tensor);
   }
   if (op == "Conv" && slot == 2)
-    editor.lose(kFoldedBatchNorm,
-                node.name().empty() ? tensor.name() : node.name());
+    editor.noteReshaped(kFoldedBatchNorm,
+                        node.name().empty() ? tensor.name() : node.name());
   if (scope.empty())
     return "";
   std::string prefix = pathOf(scope) + ".";

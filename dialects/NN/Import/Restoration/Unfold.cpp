@@ -186,7 +186,8 @@ std::string unfoldSlice(GraphEditor &editor, const Folded &folded) {
   if (StringRef(others).contains(StringRef(bytes).take_front(row)) ||
       StringRef(others).contains(StringRef(bytes).take_back(row)))
     if (folded.operators.contains("slice"))
-      editor.lose("copied overlapping slices of parameters", folded.parameter);
+      editor.noteReshaped("copied overlapping slices of parameters",
+                          folded.parameter);
   return value;
 }
 

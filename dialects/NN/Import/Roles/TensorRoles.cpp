@@ -426,7 +426,6 @@ void TensorRoles::describe(ImportReport &report, Reporter &reporter) const {
         (reporter.showsNextError() ? nearNames("tensors", pattern, names)
                                    : ""));
 
-  SmallVector<std::string> doubts;
   for (auto &[evidence, group] : groups) {
     group.isDoubtful &= !rules.roleOfDoubtful();
     report.roles.push_back(group);
@@ -435,17 +434,7 @@ void TensorRoles::describe(ImportReport &report, Reporter &reporter) const {
                        "merged them, and each trains its own: " +
                        quoteSome(group.names) +
                        "; --role PATTERN=tied keeps them shared");
-    if (group.isDoubtful)
-      doubts.push_back(join(map_range(group.names, quote), ", ") +
-                       (group.names.size() == 1 ? " is" : " are") +
-                       (isWeight(evidence) ? " trained (" : " not trained (") +
-                       group.reason.str() + ")");
   }
-  if (!doubts.empty())
-    emitWarning(reporter.getFileLoc())
-        << "by a guess, " << join(doubts, "; ")
-        << "; settle all with --role '@doubtful=guessed', which accepts this, "
-           "or with =constant or =weight";
 }
 
 } // namespace partita::nn::importer
