@@ -182,7 +182,8 @@ def test_element_types(h):
     for dtype in h.plans(torch.half, torch.bfloat16, torch.float64):
         model = nn.Sequential(nn.Linear(5, 8), nn.LayerNorm(8), nn.Tanh(),
                               nn.Flatten(), nn.Linear(16, 3)).to(dtype)
-        round_trip(h, model, torch.randn(4, 2, 5).to(dtype))
+        flags = "--precision fp32" if dtype == torch.float64 else ""
+        round_trip(h, model, torch.randn(4, 2, 5).to(dtype), flags)
 
 
 @forms("cpu", full="cpu-plans")
@@ -242,7 +243,9 @@ def test_losses_are_reported(h):
         (twins, True, "removed parameters ('b.bias', 'b.weight')"),
     ]:
         export(model, torch.randn(4, 2, 3), dynamo=dynamo)
-        for said in (run("partita", "lint", "model.onnx"), h.lower()):
-            assert said.count("warning:") == 1, said
-            expect_text(said, what, "optimize=False")
+        status = int(what.startswith("removed"))
+        for said in (run("partita", "lint", "model.onnx", status=status),
+                     h.lower(status=status), h.lower("--no-strict")):
+            assert said.count(what) == 1 and "warning" not in said, said
+            expect_text(said, "optimize=False")
         expect_text(h.lower("--strict", status=1), "error:", what)
