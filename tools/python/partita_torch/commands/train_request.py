@@ -260,4 +260,7 @@ def parse(argv: Sequence[str]) -> TrainRequest:
     if flags.validation_split and flags.eval_data:
         parser.error("--validation-split and --eval-data exclude each other")
     check_data_flags(parser, flags)
+    if flags.no_strict:
+        # The importer has refusals that name this flag, too.
+        words.append("--no-strict")
     return TrainRequest(parser, flags, words, given)
