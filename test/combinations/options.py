@@ -259,7 +259,7 @@ REFUSALS = [
     (
         "a replica has no samples",
         *OWN_STATISTICS,
-        "micro-batch 2|pipeline: .",
+        "micro-batch 2",
         "11$",
         "d=2",
     ),
@@ -291,7 +291,11 @@ REFUSALS = [
         "--ties|gossip|diloco|zero ?[123]",
     ),
     ("--servers does not work with the stages", STAGES, "--servers"),
-    ("in every micro-step", "factor_broadcast", STAGES),
+    # Stages get micro-batches only where these change no result.
+    ("in every micro-step", "factor_b", STAGES, "model: (transformer|packed)"),
+    ("in every micro-step", "factor_b", STAGES, "model: cnn", "norm frozen"),
+    ("in every micro-step", "factor_b", STAGES, "model: experts", "balancing: $"),
+    ("in every micro-step", "factor_b", STAGES, "model: own", "^loss: (?!--loss output:)"),
     ("leave out --pipeline-widths", "--layout", "--pipeline-widths"),
     ("equal width", *UNEQUAL, f"{GOSSIP}|--state-shares"),
     ("equal width", "--pipeline-widths", "--zero-group|d=2"),
@@ -347,7 +351,14 @@ FIXED_ROWS = [
     # A replica has no samples for the balancing loss of its last micro-batch.
     ("model: experts", "--balancing", "gossip$", "d=2", "micro-batch 2", "11$"),
     # The plan names a layer of a metric that its micro-batches leave out.
-    ("model: own", "output:means", "--pipeline-widths", "--ranks 2$", "--ties off"),
+    (
+        "model: own",
+        "output:means",
+        "micro-batch 2",
+        "--pipeline-widths",
+        "--ranks 2$",
+        "--ties off",
+    ),
     # The labels of in-batch negatives are constants, which no plan shards.
     ("model: own", "in_batch", "search: $"),
     ("model: own", "symmetric", "11$", "--ranks 3$", "--machine", "search: $"),
