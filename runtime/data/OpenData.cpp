@@ -17,7 +17,6 @@
 #include "data/Tokens.h"
 #include "data/ValidationSplit.h"
 #include "io/File.h"
-#include "io/PixelNotes.h"
 
 using namespace partita;
 
@@ -86,8 +85,6 @@ DataSet partita::openData(const DataRequest &request,
   DataSet data = openSamples(request, server);
   splitOff(request, data);
   addReference(request.program, data);
-  if (!request.options.scalesAllBytes)
-    data.description[kScaledBytesNote] = "pictures";
   return data;
 }
 

@@ -13,6 +13,7 @@
 #include "data/EntryData.h"
 #include "data/FileNames.h"
 #include "data/PythonDataset.h"
+#include "io/PixelNotes.h"
 #include "io/TrainingNotes.h"
 #include "train/job/HostMemory.h"
 #include "train/job/Identity.h"
@@ -205,6 +206,8 @@ void Job::describe(const std::string &digests) {
         model.toSave(options.saveFrozen, stored, checkpoints.start().step);
   hostState.notes = trainingNotesOf(program, training,
                                     stored ? stored : values->chosenFile());
+  if (!options.data.scalesAllBytes)
+    hostState.notes[kScaledBytesNote] = "pictures";
   index = {checkpoints.start(),
            program.name,
            program.hyper.optimizer,
@@ -245,12 +248,20 @@ static std::string classesOf(const RunCheckpoints &checkpoints) {
              : "";
 }
 
+/// It also reads bytes as it began.
+static bool scalesAllBytes(const RunCheckpoints &checkpoints) {
+  const auto &reader = checkpoints.reader;
+  return reader && reader->parameters &&
+         reader->parameters->metadata(kScaledBytesNote).empty();
+}
+
 void Job::openForThreads() {
   ranksOnMachine = program.ranks();
   checkRoomForOffloading(program, /*world=*/nullptr);
   checkOutputs(options, program);
   checkpoints = openCheckpoints(options, program);
   options.data.trainedClasses = classesOf(checkpoints);
+  options.data.scalesAllBytes = scalesAllBytes(checkpoints);
   openInputs(SampleServer::newName());
   for (DataSet *data : {&training, &evaluation})
     divideData(*data, /*rank=*/0, [](const std::string &line) { return line; });
@@ -348,6 +359,8 @@ void Job::openTogether(World &world, const Launch &launch,
   if (world.rank != 0 && !text.empty())
     checkpoints.resumed = {"", parseCheckpointIndex(text, kIndexFile)};
   options.data.trainedClasses = agreeOnText(world, classesOf(checkpoints));
+  options.data.scalesAllBytes =
+      !agreeOnText(world, scalesAllBytes(checkpoints) ? "all" : "").empty();
   // A stage needs only its own weights. Rank 0 saves the frozen ones of all.
   bool hasStages = !program.placement.empty();
   VariableFilter needs;
