@@ -186,14 +186,17 @@ def test_four_bits_stay_small():
 
 
 @forms("cpu")
-def test_an_export_says_what_it_rounds_away(h):
+def test_an_export_keeps_a_small_change(h):
     model, x = tagger()
     onnx.save(convert_float_to_float16(model, keep_io_types=True), "model.onnx")
     write_data(x=x, labels=randn(4, 3, 48))
     h.compile("--batch 4 --loss mse")
-    for rate, warns in (1e-4, True), (1, False):
-        h.start(f"--steps 1 --lr {rate} --save saved")
-        assert ("of what training has changed" in export()) == warns
+    h.start("--predict before.npy")
+    h.start("--steps 1 --lr 1e-4 --save saved --predict after.npy")
+    export()
+    before, after = np.load("before.npy"), np.load("after.npy")
+    error = np.linalg.norm(serve("trained.onnx", {"x": x}) - after)
+    assert error < 0.05 * np.linalg.norm(after - before)
 
 
 def test_arithmetic_on_codes_is_refused():
