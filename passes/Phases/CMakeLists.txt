@@ -7,6 +7,7 @@ partita_add_passes(Phases
   PinnedRewrites.cpp
   Pipelines.cpp
   Registration.cpp
+  SampleMixing.cpp
   Settings.cpp
   TrainFlags.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPartition

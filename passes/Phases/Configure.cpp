@@ -18,6 +18,7 @@
 #include "passes/Analysis/Cost/OpCost.h"
 #include "passes/Phases/Passes.h"
 #include "passes/Phases/Pipelines.h"
+#include "passes/Phases/SampleMixing.h"
 #include "runtime/text/Quantity.h"
 
 using namespace mlir;
@@ -176,6 +177,8 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
       if (std::optional<int64_t> batch = nn::batchOf(forward))
         module->setAttr(kBatchAttr, Builder(module).getI64IntegerAttr(*batch));
     noteSampleFlops(module);
+    if (phaseOf(module) == Phase::train)
+      noteSampleMixing(module);
     // The machine may be new, and planned IR of version 0.1 has no budgets.
     cost::updateDeviceBudgets(module);
     // No operation has changed, so none needs to be verified again.

@@ -79,6 +79,16 @@ static bool liesAlike(const Program &a, const Tensor &inA, const Program &b,
   return true;
 }
 
+/// The runtime connects the replicas as the first entry says.
+static bool mixesLike(const Program &a, const Program &b) {
+  if (!a.gossip || !b.gossip)
+    return !a.gossip && !b.gossip;
+  return a.gossip->axes == b.gossip->axes &&
+         a.gossip->rounds == b.gossip->rounds &&
+         a.gossip->every == b.gossip->every &&
+         a.gossip->outer.has_value() == b.gossip->outer.has_value();
+}
+
 void Entries::check() const {
   checkTables(first);
   const auto ofFirst = byName(first);
@@ -87,8 +97,8 @@ void Entries::check() const {
     const std::string which =
         "entry " + std::to_string(entry) + " of program '" + first.name + "'";
     checkTables(program, trains(entry));
-    if (program.ranks() != first.ranks() || program.gossip)
-      throw Error(which + " has other ranks than the first, or replicas");
+    if (program.ranks() != first.ranks() || !mixesLike(program, first))
+      throw Error(which + " has other ranks or replicas than the first");
     for (const Variable &variable : program.variables) {
       auto twin = ofFirst.find(variable.tensor.name);
       if (!isOwn(variable, ofFirst) &&

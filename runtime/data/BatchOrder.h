@@ -12,17 +12,45 @@
 
 #include <cstdint>
 #include <string>
+#include <vector>
 
 namespace partita {
 
 /// Says what a batch needs to be run.
 struct BatchShape {
   std::size_t entry = 0;
-  /// In training, this is the global batch of the entry.
+  /// These are its samples. If the entry takes more, it is filled up.
   std::int64_t rows = 0;
   /// If this is set, the batch could not be made, and reading it fails so.
   std::string error = {};
   Cause cause = Cause::other;
+};
+
+/// Says what becomes of the samples at the end of an epoch that fill no batch.
+enum class RestRule {
+  kept,
+  dropped,
+  /// They are kept only if the user has given an entry of their number; see
+  /// RunState::hasWholeBatches.
+  keptIfCompiled
+};
+
+/// Lists the entries that take the samples of one shape.
+struct BatchSizes {
+  struct Size {
+    std::size_t entry = 0;
+    std::int64_t rows = 0;
+    /// True if the entry has kRestEntrySetting.
+    bool isRest = false;
+  };
+  /// The first takes whole batches, and the others may take the rest.
+  std::vector<Size> all;
+
+  std::int64_t batch() const { return all.front().rows; }
+  /// Returns the batch that takes the first of `left` samples. The first entry
+  /// takes a short batch unless another has its size.
+  BatchShape shapeFor(std::int64_t left) const;
+  std::int64_t countBatches(std::int64_t samples, RestRule rule) const;
 };
 
 /// Forms the batches of data that several entries share. All ranks get the same
@@ -38,8 +66,11 @@ public:
   /// Returns the id under which the sources of the batch's entry have a row.
   virtual std::int64_t sampleAt(std::int64_t epoch, std::int64_t place,
                                 std::int64_t row) const = 0;
+  /// Divides an epoch anew, before any batch is asked for. The rest is kept
+  /// until then, and a DataLoader decides for itself.
+  virtual void follow(RestRule) {}
   /// Returns the number of batches from a place to the end of its epoch.
-  virtual std::int64_t batchesFrom(std::int64_t place) const {
+  std::int64_t batchesFrom(std::int64_t place) const {
     return place < places ? (places - place - 1) / stride + 1 : 0;
   }
 

@@ -9,6 +9,7 @@ partita_add_runtime_library(PartitaRuntimeData
   ArrayData.cpp
   ArrayFiles.cpp
   ArraySource.cpp
+  BatchOrder.cpp
   ClassNames.cpp
   ClassNumbering.cpp
   DataOptions.cpp

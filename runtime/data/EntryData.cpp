@@ -12,6 +12,10 @@
 #include "data/PythonDataset.h"
 #include "data/SampleOrder.h"
 #include "io/File.h"
+#include "io/Settings.h"
+#include "io/ShortBatches.h"
+
+#include <nlohmann/json.hpp>
 
 #include <algorithm>
 
@@ -22,79 +26,59 @@ namespace {
 /// The samples of one shape.
 struct Bucket {
   std::int64_t samples = 0;
-  /// The first entry takes whole batches, and the others may take the rest.
-  std::vector<BatchShape> entries;
-
-  std::int64_t batch() const { return entries.front().rows; }
-  const BatchShape *entryFor(std::int64_t rows) const {
-    auto found = std::find_if(
-        entries.begin(), entries.end(),
-        [rows](const BatchShape &each) { return each.rows == rows; });
-    return found == entries.end() ? nullptr : &*found;
-  }
+  BatchSizes sizes;
 };
 
 class BucketOrder final : public BatchOrder {
 public:
   BucketOrder(std::vector<Bucket> given, const DataRequest &request)
-      : buckets(std::move(given)), seed(request.seed), trains(request.trains),
+      : buckets(std::move(given)), seed(request.seed),
         shuffles(request.trains && request.options.shuffle) {
-    for (const Bucket &bucket : buckets) {
-      const std::int64_t batches = countBatches(bucket, bucket.samples);
-      ends.push_back((ends.empty() ? 0 : ends.back()) + batches);
+    for (const Bucket &bucket : buckets)
       samples += bucket.samples;
-      leftOut +=
-          std::max<std::int64_t>(bucket.samples - batches * bucket.batch(), 0);
+    stride = buckets.front().sizes.batch();
+    follow(RestRule::kept);
+  }
+
+  void follow(RestRule rule) override {
+    ends.clear();
+    leftOut = 0;
+    for (const auto &[count, sizes] : buckets) {
+      const std::int64_t batches = sizes.countBatches(count, rule);
+      ends.push_back((ends.empty() ? 0 : ends.back()) + batches);
+      leftOut += std::max<std::int64_t>(count - batches * sizes.batch(), 0);
     }
-    stride = buckets.front().batch();
-    places = buckets.size() == 1 ? samples : ends.back() * stride;
+    places = ends.back() * stride;
   }
 
   BatchShape shapeAt(std::int64_t epoch, std::int64_t place) override {
     const auto [bucket, first] = locate(epoch, place);
-    const std::int64_t rows = std::min(bucket.batch(), bucket.samples - first);
-    // Only evaluation has batches without an entry, and fills them up.
-    const BatchShape *exact = bucket.entryFor(rows);
-    return exact ? *exact : BatchShape{bucket.entries.front().entry, rows};
+    return bucket.sizes.shapeFor(bucket.samples - first);
   }
 
   std::int64_t sampleAt(std::int64_t epoch, std::int64_t place,
                         std::int64_t row) const override {
     const auto [bucket, first] = locate(epoch, place);
     return epoch * bucket.samples +
-           SampleOrder(seed, epoch, bucket.samples, shuffles).at(first + row);
-  }
-
-  std::int64_t batchesFrom(std::int64_t place) const override {
-    if (buckets.size() > 1)
-      return BatchOrder::batchesFrom(place);
-    return countBatches(buckets.front(),
-                        std::max<std::int64_t>(samples - place, 0));
+           SampleOrder(seed, epoch, bucket.samples, shuffles)
+               .at(first + row % (bucket.samples - first));
   }
 
 private:
-  std::int64_t countBatches(const Bucket &bucket, std::int64_t left) const {
-    const std::int64_t rest = left % bucket.batch();
-    return left / bucket.batch() +
-           (rest > 0 && (!trains || bucket.entryFor(rest)) ? 1 : 0);
-  }
-
   /// Returns the bucket of a batch, and the batch's place in its order.
   std::pair<const Bucket &, std::int64_t> locate(std::int64_t epoch,
                                                  std::int64_t place) const {
-    if (buckets.size() == 1)
-      return {buckets.front(), place};
     const std::int64_t batch =
         SampleOrder(seed, epoch, ends.back(), shuffles).at(place / stride);
     const auto end = std::upper_bound(ends.begin(), ends.end(), batch);
     const Bucket &bucket = buckets[end - ends.begin()];
     const std::int64_t before = end == ends.begin() ? 0 : *(end - 1);
-    return {bucket, (batch - before) * bucket.batch()};
+    return {bucket, (batch - before) * bucket.sizes.batch()};
   }
 
   const std::vector<Bucket> buckets;
   const std::uint64_t seed;
-  const bool trains, shuffles;
+  const bool shuffles;
   /// Each bucket's batches end at this number, before they are shuffled.
   std::vector<std::int64_t> ends;
 };
@@ -107,8 +91,36 @@ struct Shape {
 
 } // namespace
 
+bool partita::takesOnlyRest(const Program &entry) {
+  return !settingOf(entry, kRestEntrySetting).empty();
+}
+
+std::size_t partita::countShapes(const Entries &entries) {
+  std::size_t count = 0;
+  for (std::size_t entry = 0; entry < entries.size(); ++entry)
+    count += takesOnlyRest(entries[entry]) ? 0 : 1;
+  return count;
+}
+
+std::vector<std::size_t> partita::selectShapes(const Entries &entries,
+                                               bool forTraining) {
+  std::vector<std::size_t> chosen;
+  for (const std::size_t entry : entries.select(forTraining))
+    if (entry == 0 || !takesOnlyRest(entries[entry]))
+      chosen.push_back(entry);
+  return chosen;
+}
+
+/// Adds the entries that take only the short last batch of a shape.
+static void addRests(const Entries &entries, bool forTraining, Shape &shape) {
+  for (const std::size_t entry : entries.select(forTraining))
+    if (entry > 0 && takesOnlyRest(entries[entry]) &&
+        entries.nameOf(entry) == shape.name)
+      shape.entries.push_back(entry);
+}
+
 static std::vector<Shape> shapesFor(const Entries &entries, bool forTraining) {
-  std::vector<std::size_t> chosen = entries.select(forTraining);
+  std::vector<std::size_t> chosen = selectShapes(entries, forTraining);
   // Shapes that were compiled for evaluation take the place of the others.
   if (!entries.trains(chosen.front()))
     chosen.erase(
@@ -125,11 +137,13 @@ static std::vector<Shape> shapesFor(const Entries &entries, bool forTraining) {
     else
       shape->entries.push_back(entry);
   }
-  for (Shape &shape : shapes)
+  for (Shape &shape : shapes) {
     std::stable_sort(shape.entries.begin(), shape.entries.end(),
                      [&](std::size_t a, std::size_t b) {
                        return entries[a].globalBatch > entries[b].globalBatch;
                      });
+    addRests(entries, forTraining, shape);
+  }
   return shapes;
 }
 
@@ -173,11 +187,17 @@ partita::openForEntries(const Entries &entries, const DataRequest &request,
   bool hasFolders = false;
   if (DatasetName::parse(request.path())) {
     DataSet data = PythonDataset::openForEntries(entries, request, server);
-    if (data.dataset->choosesEntries())
+    if (data.dataset->choosesEntries()) {
       data.order = makeLoaderOrder(data, /*repeats=*/request.trains);
-    if (data.batchRows > 0)
       return data;
-    shapes = shapesFor(entries, request.trains);
+    }
+    if (data.batchRows > 0) {
+      // The workers have chosen the one entry that takes a DataLoader's rows.
+      shapes = {{entries.nameOf(data.entry), {data.entry}}};
+      addRests(entries, request.trains, shapes.front());
+    } else {
+      shapes = shapesFor(entries, request.trains);
+    }
     if (request.trains && shapes.size() > 1)
       throw Error(data.name + " is a Dataset, whose samples have one shape, "
                               "and the program trains on several; give a "
@@ -185,7 +205,8 @@ partita::openForEntries(const Entries &entries, const DataRequest &request,
     shapes.resize(1);
   } else {
     shapes = shapesFor(entries, request.trains);
-    hasFolders = entries.size() > 1 && findFolders(entries, request, shapes);
+    hasFolders =
+        countShapes(entries) > 1 && findFolders(entries, request, shapes);
   }
 
   std::vector<DataSet> parts;
@@ -205,18 +226,25 @@ partita::openForEntries(const Entries &entries, const DataRequest &request,
                     request.trains, request.withLabels, request.predicts},
                    server));
       part.entry = entry;
+      if (part.reference && parts.size() > 1)
+        addReference(program, part, parts.front().reference);
       part.options = options;
       // Made-up samples are as many as some batches of each entry take.
-      if (bucket.entries.empty())
+      if (bucket.sizes.all.empty())
         bucket.samples = part.samples;
-      bucket.entries.push_back(
-          {entry, request.trains ? program.globalBatch : program.inputBatch()});
+      bucket.sizes.all.push_back(
+          {entry, request.trains ? program.globalBatch : program.inputBatch(),
+           takesOnlyRest(program)});
     }
   }
   DataSet data = std::move(parts.front());
-  if (parts.size() == 1)
-    return data;
-  if (hasFolders)
+  if (data.batchRows > 0)
+    data.missingRows =
+        Json::parse(data.dataset->introduction()).value("missing_rows", 0);
+  // The DataLoader of training may be evaluated too.
+  if (!request.trains)
+    data.samples -= std::exchange(data.missingRows, 0);
+  if (hasFolders && parts.size() > 1)
     data.name = "'" + request.path() + "'";
   for (auto part = parts.begin() + 1; part != parts.end(); ++part) {
     for (auto texts : {&DataSet::notes, &DataSet::warnings})
@@ -229,6 +257,9 @@ partita::openForEntries(const Entries &entries, const DataRequest &request,
                   data.name + "; give each shape a folder for every class");
     data.others.push_back(std::move(*part));
   }
-  data.order = std::make_shared<BucketOrder>(std::move(buckets), request);
+  if (buckets.size() == 1)
+    data.sizes = std::move(buckets.front().sizes);
+  else
+    data.order = std::make_shared<BucketOrder>(std::move(buckets), request);
   return data;
 }

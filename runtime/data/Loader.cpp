@@ -14,7 +14,6 @@
 
 #include "base/Clock.h"
 #include "base/Replicas.h"
-#include "base/StepBatches.h"
 #include "data/PythonDataset.h"
 
 #include <algorithm>
@@ -54,6 +53,7 @@ void Loader::addPart(const Feed &feed, int rank, bool countsLabels) {
   if (!feed.data)
     return;
   const Program &program = feed.program;
+  part.batches.emplace(program, rank);
   if (feed.prefetch)
     reading = Reading::ahead;
   for (std::size_t i = 0; i < program.inputs.size(); ++i) {
@@ -63,10 +63,10 @@ void Loader::addPart(const Feed &feed, int rank, bool countsLabels) {
                                ? feed.data->sources[i].get()
                                : nullptr);
   }
-  if (const Input *labels = ignorableLabels(program);
-      countsLabels && labels &&
-      ownsTileOfReplica(program, labels->tensor, rank)) {
-    part.counted = labels - program.inputs.data();
+  part.labels = ignorableLabels(program);
+  if (countsLabels && part.labels &&
+      ownsTileOfReplica(program, part.labels->tensor, rank)) {
+    part.counted = part.labels - program.inputs.data();
     hasTallies = true;
     stepsAhead = stepsCountedAhead(program);
   }
@@ -278,6 +278,20 @@ Dims Loader::idsOf(const Cursor &at, const Tile &tile) const {
   return ids;
 }
 
+void Loader::ignoreFilling(const Cursor &at, const Tile &tile,
+                           std::int64_t *labels) const {
+  const Part &part = partAt(at);
+  const std::int64_t rows = at.shape->rows;
+  if (!sequence.areSteps || rows == 0 || rows >= part.program.globalBatch)
+    return;
+  const std::int64_t counted = std::clamp<std::int64_t>(
+      rows - part.batches->firstSample(at.batch) - tile.start[0], 0,
+      tile.size[0]);
+  // Kernels take -1 for a label that is ignored.
+  std::fill(labels + counted * sampleTile(tile).elements(),
+            labels + tile.elements(), -1);
+}
+
 void Loader::orderNext() {
   Dims ids;
   std::vector<int> counts;
@@ -322,6 +336,7 @@ void Loader::countLabels() {
       part.sources[*part.counted]->read(
           idsOf(uncounted, tile), tile,
           reinterpret_cast<std::byte *>(labels.data()));
+      ignoreFilling(uncounted, tile, labels.data());
       sum.weight += weightOfLabels(part.program, labels);
       sum.labels += double(labels.size());
     }
@@ -348,6 +363,8 @@ void Loader::read(const std::vector<std::byte *> &places) {
         std::int64_t(ids.size()) != tile.size[0])
       ids = idsOf(unread, tile);
     part.sources[i]->read(ids, tile, places[i]);
+    if (&part.program.inputs[i] == part.labels)
+      ignoreFilling(unread, tile, reinterpret_cast<std::int64_t *>(places[i]));
   }
   unread.advance();
   if (!queue)

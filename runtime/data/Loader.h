@@ -14,6 +14,7 @@
 #ifndef PARTITA_DATA_LOADER_H
 #define PARTITA_DATA_LOADER_H
 
+#include "base/StepBatches.h"
 #include "data/Labels.h"
 #include "partita/backend.h"
 
@@ -57,7 +58,8 @@ struct BatchGroup {
   std::int64_t batches = 1;
   /// If this is set, the batches cannot be read.
   std::string error = {};
-  /// In an evaluation, the batches have so many samples together.
+  /// The batches have so many samples together, or 0 if that is not told. The
+  /// labels of a step's further rows are made ignored ones.
   std::int64_t rows = 0;
   /// This is the cause of `error`.
   Cause cause = Cause::other;
@@ -127,8 +129,12 @@ private:
     /// stages read.
     std::vector<const SampleSource *> sources = {};
     std::vector<Tile> tiles = {}, lastTiles = {};
+    /// This is the result of `ignorableLabels`.
+    const Input *labels = nullptr;
     /// This is the input of the labels if this rank counts them.
     std::optional<std::size_t> counted = std::nullopt;
+    /// This tells where each micro-batch lies in a step.
+    std::optional<StepBatches> batches = std::nullopt;
     /// For each row that this rank reads of an ordinary and of a last batch,
     /// these have the number of ranks on its host that do.
     std::map<std::int64_t, int> readers = {}, lastReaders = {};
@@ -158,6 +164,9 @@ private:
     return (endsStep(at) ? partAt(at).lastTiles : partAt(at).tiles)[input];
   }
   Dims idsOf(const Cursor &at, const Tile &tile) const;
+  /// Gives the rows that only fill up a step the weight 0 in its loss.
+  void ignoreFilling(const Cursor &at, const Tile &tile,
+                     std::int64_t *labels) const;
 
   void noteDelivery();
   void serve();

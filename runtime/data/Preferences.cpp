@@ -48,12 +48,15 @@ const Input *partita::referenceInputOf(const Program &program) {
   return nullptr;
 }
 
-void partita::addReference(const Program &program, DataSet &data) {
+void partita::addReference(const Program &program, DataSet &data,
+                           std::shared_ptr<std::vector<float>> table) {
   const Input *input = referenceInputOf(program);
   if (!input)
     return;
   std::int64_t width = input->tensor.dims[1];
-  data.reference = std::make_shared<std::vector<float>>(data.samples * width);
+  data.reference =
+      table ? std::move(table)
+            : std::make_shared<std::vector<float>>(data.samples * width);
   data.sources[input - program.inputs.data()] =
       std::make_unique<ReferenceSource>(data.reference, width);
 }

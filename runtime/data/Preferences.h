@@ -17,7 +17,9 @@ namespace partita {
 const Input *referenceInputOf(const Program &program);
 
 /// Gives that input a source, which reads DataSet::reference.
-void addReference(const Program &program, DataSet &data);
+/// Another entry of the same samples shares the first one's `table`.
+void addReference(const Program &program, DataSet &data,
+                  std::shared_ptr<std::vector<float>> table = nullptr);
 
 } // namespace partita
 

@@ -8,6 +8,7 @@
 #include "data/SampleServer.h"
 
 #include "base/HostShare.h"
+#include "data/EntryData.h"
 #include "data/Labels.h"
 #include "io/ArrayView.h"
 
@@ -198,7 +199,7 @@ SampleServer::SampleServer(const Entries &entries, const DataOptions &options,
                            bool hasOtherHosts, bool evaluates)
     : workers(workersFor(entries.first, options)),
       servesTwice(
-          evaluates && entries.size() > 1 &&
+          evaluates && countShapes(entries) > 1 &&
           options.datasets() == NameList{options.path} &&
           (options.evalPath.empty() || options.evalPath == options.path)),
       name(std::move(name)) {
@@ -220,7 +221,7 @@ SampleServer::SampleServer(const Entries &entries, const DataOptions &options,
   request["workers"] = workers;
   request["has_other_hosts"] = hasOtherHosts;
   for (bool trains : {true, false})
-    for (const std::size_t entry : entries.select(trains))
+    for (const std::size_t entry : selectShapes(entries, trains))
       request["entries"][trains ? "training" : "evaluation"].push_back(
           {{"number", entry},
            {"rows",

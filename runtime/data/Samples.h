@@ -83,6 +83,8 @@ struct DataSet {
   std::shared_ptr<PythonDataset> dataset;
   /// A DataLoader's samples are the rows of its batches, which have this size.
   std::int64_t batchRows = 0;
+  /// Its last batch lacks so many of them, which `samples` counts all the same.
+  std::int64_t missingRows = 0;
   /// True if `samples` only stands for the unknown length of a stream.
   bool isEndless = false;
   /// Under --loss dpo, this has the reference model's log-ratios of each row.
@@ -100,9 +102,11 @@ struct DataSet {
 
   /// The sources are those of this entry's inputs.
   std::size_t entry = 0;
-  /// If this is set, it chooses an entry for each batch. `others` then have the
-  /// sources of the further entries.
+  /// If this is set, it chooses an entry for each batch. Otherwise the samples
+  /// have one shape, and `sizes` chooses among its entries.
   std::shared_ptr<BatchOrder> order;
+  BatchSizes sizes;
+  /// These have the sources of the further entries.
   std::vector<DataSet> others;
   /// The sources refer to these options, where they differ from the run's.
   std::shared_ptr<const DataOptions> options;

@@ -111,6 +111,12 @@ static void scanLabels(RankContext &run) {
     LabelCounts counts;
     scan(counts, held, held.samples, inFileOrder);
     run.ignoredInEvaluation = counts.ignored();
+    const Dims &labels = ignorableLabels(evaluator)->tensor.dims;
+    if (!job.options.ownData && !run.signal &&
+        counts.ignored() == held.samples * elementsOf(sampleDims(labels)))
+      throw AgreedError("all labels of " + held.name +
+                        " are ignored, so it has no mean loss; check them and "
+                        "--ignore-index, or evaluate other data");
     return;
   }
   BatchOrder &order = *held.order;

@@ -17,6 +17,7 @@
 #include "base/Signals.h"
 #include "train/RankRun.h"
 #include "train/Supervisor.h"
+#include "train/job/MissingEntries.h"
 #include "train/start/LinkCheck.h"
 
 #include <algorithm>
@@ -64,9 +65,10 @@ static int runAsThreads(const std::string &executable, Job &job,
   Supervisor supervisor(executable, job, ranks);
   try {
     job.openForThreads();
-  } catch (const std::exception &error) {
-    failure.raise(-1, error.what());
-    supervisor.print(-1, error.what());
+    requireEntries(job);
+  } catch (const std::exception &) {
+    supervisor.noteException(-1);
+    supervisor.printFailure();
     return supervisor.conclude(/*isFirst=*/true);
   }
   if (job.program.target == "cuda" && ranks > 1 &&
@@ -130,6 +132,7 @@ static int runAsProcess(const std::string &executable, Job &job,
       world = std::move(sites);
     }
     job.openTogether(*world, launch, arguments);
+    requireEntries(job);
     signals.emplace().onBusError([&] { supervisor.reportBusError(); });
     int localRank = processes.localRank();
     log = std::make_unique<RankLog>(world->rank, job.program.workers());

@@ -43,6 +43,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Run/RunMachine.cpp
   Run/RunResult.cpp
   Run/RunStart.cpp
+  Run/SampleCount.cpp
   Run/Shortages.cpp
   Run/Training.cpp
   LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain)

@@ -31,6 +31,8 @@ static std::string parseEntry(StringRef text, EntryRequest &request) {
     int64_t size = 0;
     if (item == "optional")
       request.isOptional = true;
+    else if (item == "rest")
+      request.isRest = true;
     else if (item == "train-only" && request.trains)
       request.evaluates = false;
     else if (item == "loss=cross_entropy" && !request.trains)

@@ -12,6 +12,7 @@
 #include "dialects/SPMD/IR/Entries.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
+#include "runtime/io/ShortBatches.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "llvm/ADT/StringExtras.h"
@@ -21,10 +22,23 @@ using namespace mlir;
 
 namespace partita::driver {
 
+/// Returns the error for a short last batch that cannot be compiled.
+static std::string describeRest(const EntryRequest &rest,
+                                const std::string &reason) {
+  return llvm::formatv(
+      "the last batch of {0} has {1} sample(s), and cannot be compiled: {2}. "
+      "{3}",
+      rest.trains ? "an epoch" : "the evaluation", rest.batch, reason,
+      rest.trains ? "--drop-last leaves it out; or give another --batch"
+                  : "Filling it up would change the results, so evaluate a "
+                    "multiple of the batch");
+}
+
 /// Adds to the reason against a shape what the user can do about it.
-static std::string withAdvice(const std::string &reason) {
-  if (reason.empty())
-    return "";
+static std::string withAdvice(const FurtherShape &shape,
+                              const std::string &reason) {
+  if (reason.empty() || shape.request.isRest)
+    return reason;
   return reason +
          ". All shapes share one plan and one copy of the weights, so the "
          "model must use the same parameters and buffers in each. If it does, "
@@ -70,13 +84,18 @@ bool FurtherShapes::forEach(function_ref<std::string(FurtherShape &)> work) {
     const std::string shape =
         "the shape " +
         (each.inputs.empty() ? "'" + each.name + "'" : each.inputs);
-    if (!each.request.isOptional) {
+    const EntryRequest &request = each.request;
+    if (!request.isOptional) {
       emitError(UnknownLoc::get(context),
-                shape + " cannot be compiled beside " + inputs + ": " + reason);
+                request.isRest ? describeRest(request, reason)
+                               : shape + " cannot be compiled beside " +
+                                     inputs + ": " + reason);
       return false;
     }
-    llvm::errs() << "partita: warning: " << shape << " is left out: " << reason
-                 << '\n';
+    // A program that misses the entry for a short batch says so itself.
+    if (!request.isRest)
+      llvm::errs() << "partita: warning: " << shape
+                   << " is left out: " << reason << '\n';
     each.module = nullptr;
   }
   llvm::erase_if(shapes, [](const FurtherShape &each) { return !each.module; });
@@ -102,7 +121,10 @@ bool FurtherShapes::read(const EntryFlags &flags, StringRef path,
     shape.request = request;
   }
   return forEach([&](FurtherShape &each) -> std::string {
-    if (options.pipeline.loss == "dpo")
+    const bool isShorter = each.trains && each.request.file.empty() &&
+                           each.request.dims == options.import.dims &&
+                           each.request.batch < options.import.batch;
+    if (options.pipeline.loss == "dpo" && !isShorter)
       return "--loss dpo measures its reference at one shape";
     auto source = sourceOf(each.request, path, options);
     std::string reason = reasonAgainst(context, [&] {
@@ -117,6 +139,12 @@ bool FurtherShapes::read(const EntryFlags &flags, StringRef path,
     each.samplesPerLeaderSample =
         bytesOfSample(leader) / std::max(bytesOfSample(module), 1.0);
     module->setAttr(spmd::kEntryAttr, StringAttr::get(context, each.name));
+    if (each.request.isRest) {
+      nn::addSetting(module, kRestEntrySetting, "yes");
+      // Rounding must not make its micro-batches smaller than the leader's.
+      if (each.name == flags.nameOf({options.import.dims, 0, ""}))
+        each.samplesPerLeaderSample = 1;
+    }
     if (!each.trains)
       module->setAttr(spmd::kEvaluatesOnlyAttr, UnitAttr::get(context));
     return "";
@@ -128,17 +156,14 @@ bool FurtherShapes::follow(Phase phase, ModuleOp leader,
                            const Observer &observer) {
   size_t number = 0;
   return forEach([&](FurtherShape &each) -> std::string {
-    if (phase == Phase::plan && dist::PlanSettings::of(leader).gossip)
-      return "the replicas of gossip and DiLoCo take one shape only; pad the "
-             "data to one, or choose an exact plan";
     ModuleOp module = *each.module;
     ++number;
     auto observe = [&](Phase done) {
       return !observer || observer(number, done, module);
     };
-    return withAdvice(reasonAgainst(module.getContext(), [&] {
-      return runPhase(each, phase, leader, options, observe);
-    }));
+    return withAdvice(each, reasonAgainst(module.getContext(), [&] {
+                        return runPhase(each, phase, leader, options, observe);
+                      }));
   });
 }
 
@@ -163,7 +188,7 @@ bool FurtherShapes::prove(const std::string &ofLeader, bool isStrict) {
     check::Result result =
         check::checkEntries(ofLeader, each.certificate, "certificate");
     if (!result.isProven)
-      return withAdvice(errorOf(result));
+      return withAdvice(each, errorOf(result));
     if (isStrict)
       result = check::check(each.certificate, "certificate");
     module->setAttr(

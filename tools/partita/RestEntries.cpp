@@ -6,6 +6,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "RestEntries.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/Partita/Losses.h"
+#include "tools/launcher/Run/SampleCount.h"
 #include "llvm/ADT/StringExtras.h"
 
 namespace partita::driver {
@@ -51,8 +54,28 @@ static bool requestRest(Compilation &compiler, llvm::StringRef line) {
   return true;
 }
 
+/// Guesses what the compiler will prove; see passes/Phases/SampleMixing.h. A
+/// wrong guess only costs time.
+static bool mayIgnoreRows(mlir::ModuleOp imported,
+                          const PipelineOptions &options) {
+  bool hasStatistics = false;
+  imported.walk([&](nn::BatchNormOp norm) {
+    hasStatistics |= norm.getMode() != nn::BatchNormMode::frozen;
+  });
+  return isCrossEntropy(options.loss) && options.lossTerms.empty() &&
+         !hasStatistics;
+}
+
 void addRestEntries(launch::Training &training, Compilation &compiler,
                     FurtherShapes &shapes, mlir::ModuleOp leader) {
+  if (compiler.entries.requests.empty() &&
+      !mayIgnoreRows(leader, compiler.options.pipeline))
+    if (const int64_t rows =
+            launch::foreseeShortBatch(leader, training.programFlags)) {
+      EntryRequest rest = restOf(compiler, /*name=*/"", rows, /*trains=*/true);
+      rest.isOptional = true;
+      compiler.entries.requests.push_back(rest);
+    }
   training.addEntries = [&, leader](llvm::StringRef wanted) {
     for (const llvm::StringRef line : llvm::split(wanted.rtrim(), '\n'))
       if (!requestRest(compiler, line)) {

@@ -7,7 +7,9 @@
 //
 // Only a program can count the samples, which may lie on other hosts or come
 // from Python. If it cannot run their short last batch, it asks for an entry of
-// that size before its first step, and partita train compiles it again.
+// that size before its first step, and partita train compiles it again. To
+// spare that second compilation, the entry is added at once where it can be
+// foreseen.
 //
 //===----------------------------------------------------------------------===//
 

@@ -6,7 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "io/NpyFile.h"
-#include "io/Settings.h"
 #include "train/job/Identity.h"
 #include "train/loop/Callback.h"
 #include "train/loop/CallerLink.h"
@@ -118,8 +117,6 @@ private:
   EvaluationResult measure();
   void evaluate();
   void compareWithFirst() const;
-  /// Warns if the samples that fill up the present batch count in the loss.
-  void warnIfFilled(std::int64_t samples);
   /// Saves the parameters if they are the best so far, and otherwise counts
   /// towards early stopping.
   void compareWithBest(const EvaluationResult &result);
@@ -131,7 +128,6 @@ private:
   std::int64_t evaluatedStep = -1;
   /// These are the last and the best evaluation that this process has made.
   std::optional<EvaluationSummary> last, best;
-  bool hasWarnedOfFilling = false;
 };
 
 } // namespace
@@ -210,7 +206,6 @@ EvaluationResult Evaluation::measure() {
     requireAlike(program.evalSums.size() == first.evalSums.size() &&
                      bool(program.evalCorrect) == bool(first.evalCorrect),
                  "their metrics");
-    warnIfFilled(counting);
     auto valuesOf = [&](const std::optional<Tensor> &tensor) {
       return tensor ? countedValuesOf(run, *tensor, counting)
                     : std::vector<float>();
@@ -249,10 +244,6 @@ EvaluationResult Evaluation::measure() {
                       ? sums[ranked]
                       : sums[positions] - sums[ignored];
   double labels = program.evalLabelRank ? sums[ranked] : weight;
-  if (weight == 0 && run.isFirst())
-    std::fprintf(stderr,
-                 "warning: all labels of %s are ignored; it has no mean loss\n",
-                 run.job.evaluation.name.c_str());
   EvaluationResult result;
   result.step = state.step;
   result.labels = labels;
@@ -287,21 +278,6 @@ void Evaluation::evaluate() {
   const LrSchedule &schedule = options.schedule;
   if (std::exchange(state.owesEvaluation, false) && schedule.followsPlateaus())
     schedule.observe(schedule.metric.valueIn(result), state.plateau);
-}
-
-void Evaluation::warnIfFilled(std::int64_t samples) {
-  const std::int64_t batch = run.current().inputBatch();
-  if (samples == batch || !run.isFirst() ||
-      settingOf(run.current(), kLossOfBatchesSetting).empty() ||
-      std::exchange(hasWarnedOfFilling, true))
-    return;
-  std::fprintf(stderr,
-               "warning: a batch of %s has %lld of %lld samples and is filled "
-               "up with others, which count in the evaluated loss, since that "
-               "is known for whole batches only; evaluate on a multiple of "
-               "%lld samples, or let the model return a loss for each sample\n",
-               run.job.evaluation.name.c_str(), static_cast<long long>(samples),
-               static_cast<long long>(batch), static_cast<long long>(batch));
 }
 
 void Evaluation::addCallersMetrics(EvaluationResult &result) {

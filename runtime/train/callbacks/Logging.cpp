@@ -45,8 +45,9 @@ private:
   void greet() const;
   void tellScale(double scale, bool wasSkipped);
 
-  /// These lines and their entries wait for the figures of the whole job.
-  std::deque<std::pair<Metrics::Step, std::size_t>> openLines;
+  /// These lines and their batches wait for the figures of the whole job.
+  std::deque<std::pair<Metrics::Step, BatchShape>> openLines;
+  std::int64_t samples = 0;
   /// Each entry has run so many steps.
   std::vector<std::int64_t> steps =
       std::vector<std::int64_t>(run.job.entries.size());
@@ -145,31 +146,32 @@ void Logging::onTrainBegin() {
                 static_cast<long long>(outer->rounds),
                 static_cast<long long>(outer->period), outer->lr,
                 outer->momentum);
-    if (std::string warning = outer->judge(); !warning.empty())
-      std::fprintf(stderr, "warning: %s\n", warning.c_str());
+    if (std::string advice = outer->judge(); !advice.empty())
+      std::printf("note: %s\n", advice.c_str());
   }
-  const BatchOrder *order = run.job.training.order.get();
-  if (const std::int64_t rest =
-          order ? order->leftOut : plan->samples % plan->batch;
-      run.isLoggingRank() && rest != 0 && !plan->isEndless)
+  const DataSet &data = run.job.training;
+  if (const std::int64_t rest = plan->leftOut();
+      run.isLoggingRank() && rest > 0)
     std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
-                "a batch\n",
+                "a batch%s\n",
                 static_cast<long long>(rest),
-                static_cast<long long>(order ? order->samples : plan->samples));
+                static_cast<long long>(data.allSamples() - data.missingRows),
+                plan->restRule == RestRule::keptIfCompiled
+                    ? ", as the run began; a new run takes them"
+                    : "");
   if (run.isLoggingRank() && plan->first > 0 && plan->first == plan->last)
     std::printf("note: no step is left%s; --steps and --epochs count from the "
                 "start of the whole run\n",
                 state.endedBefore > state.step
                     ? ", since a callback has ended the run"
                     : "");
-  if (run.isFirst() && options.lr > 0 && plan->first > 0 &&
+  // Only the user's own --schedule-steps ends a schedule before its run.
+  if (run.isLoggingRank() && options.lr > 0 && plan->first > 0 &&
       plan->first < plan->last &&
       options.schedule.rate(options.lr, plan->first, plan->last) == 0)
-    std::fprintf(
-        stderr,
-        "warning: the schedule has reached the rate 0, so further steps "
-        "learn nothing; raise --schedule-steps, or give --lr-schedule "
-        "constant\n");
+    std::printf("note: the schedule has reached the rate 0, so further steps "
+                "learn nothing; raise --schedule-steps, or give --lr-schedule "
+                "constant\n");
 }
 
 void Logging::onStepEnd(StepResult &result) {
@@ -178,13 +180,14 @@ void Logging::onStepEnd(StepResult &result) {
   if (program.lossScale && run.fault.step >= state.step)
     tellScale(result.nextLossScale, result.unscale == 0);
   ++steps[result.entry];
-  const std::int64_t batch = run.job.entries[result.entry].globalBatch;
+  const std::int64_t batch = plan->shapeAfter(state.step - 1).rows;
+  samples += batch;
   openLines.emplace_back(
       Metrics::Step{state.step, plan->positionAfter(state.step - 1).epoch + 1,
                     /*loss=*/0, run.scheduleAfter(state.step - 1)["lr"],
                     state.seconds, double(batch) / secondsSince(result.start),
                     result.hostNorm, lossScale, result.scalars},
-      result.entry);
+      BatchShape{result.entry, batch});
 }
 
 void Logging::tellScale(double scale, bool wasSkipped) {
@@ -202,10 +205,9 @@ void Logging::tellScale(double scale, bool wasSkipped) {
 void Logging::onLog(const StepFigures &figures) {
   if (!run.isFirst())
     return;
-  auto [line, entry] = openLines.front();
+  auto [line, batch] = openLines.front();
   openLines.pop_front();
-  const Program &shape = run.job.entries[entry];
-  run.progress->count(shape.globalBatch, tokensOfSample(shape));
+  run.progress->count(batch.rows, tokensOfSample(run.job.entries[batch.entry]));
   if (isPastFault || run.fault.step < line.step)
     return;
   isPastFault = figures.faults > 0;
@@ -274,11 +276,12 @@ void Logging::onTrainEnd() {
   if (!run.isFirst())
     return;
   closing.steps = state.step - plan->first;
+  closing.samples += samples;
   std::string byEntry;
   for (std::size_t entry = 0; entry < steps.size(); ++entry) {
     const Program &own = run.job.entries[entry];
-    closing.samples += steps[entry] * own.globalBatch;
-    if (run.job.training.order && steps[entry] > 0)
+    if (const DataSet &data = run.job.training;
+        (data.order || !data.others.empty()) && steps[entry] > 0)
       byEntry += (byEntry.empty() ? "" : ", ") + std::to_string(steps[entry]) +
                  " of " + toString(shapeOfStep(own));
   }

@@ -24,23 +24,52 @@ static std::int64_t samplesOfEpoch(const OwnData &own, std::int64_t batch,
                   : own.batchesOfPass(&OwnData::Owner::places) * batch;
 }
 
+/// Chooses the rule, and tells it to the order of the data.
+static RestRule settleRest(const Options &options, const DataSet &data,
+                           const RunState &start) {
+  const RestRule rule = start.hasWholeBatches ? RestRule::keptIfCompiled
+                        : options.dropsLast   ? RestRule::dropped
+                                              : RestRule::kept;
+  if (data.order)
+    data.order->follow(rule);
+  return rule;
+}
+
+/// Returns the samples of one shape, without the rows that the last batch of a
+/// DataLoader lacks. Earlier releases have trained on copies in their place.
+static std::int64_t samplesToTrain(const DataSet &data, RestRule rule) {
+  return data.samples -
+         (rule == RestRule::keptIfCompiled ? 0 : data.missingRows);
+}
+
+/// Returns the steps from a place to the end of its epoch.
+static std::int64_t stepsFrom(std::int64_t place, const DataSet &data,
+                              RestRule rule) {
+  return data.order ? data.order->batchesFrom(place)
+                    : data.sizes.countBatches(
+                          samplesToTrain(data, rule) - place, rule);
+}
+
 StepPlan::StepPlan(const Options &options, const DataSet &data,
-                   std::int64_t batch, const RunState &start,
+                   std::int64_t usualBatch, const RunState &start,
                    const OwnData *own)
-    : samples(own          ? samplesOfEpoch(*own, batch, start)
+    : restRule(settleRest(options, data, start)),
+      samples(own          ? samplesOfEpoch(*own, usualBatch, start)
               : data.order ? data.order->places
                            : data.samples),
-      batch(data.order ? data.order->stride : batch),
-      perEpoch(data.order ? data.order->batchesFrom(0) : samples / batch),
+      batch(data.order ? data.order->stride : data.sizes.batch()),
+      perEpoch(own ? samples / batch : stepsFrom(0, data, restRule)),
       first(start.step),
       last(std::max(first, options.steps.value_or(INT64_MAX))),
       isEndless(data.isEndless), options(options), data(data),
       shuffles(options.data.shuffle && data.batchRows == 0),
-      origin(start.position),
-      rest(data.order
-               ? data.order->batchesFrom(origin.sample)
-               : std::max<std::int64_t>(0, samples - origin.sample) / batch),
-      own(own), drawnAtStart(start.drawn) {
+      origin(start.position), own(own),
+      rest(own ? std::max<std::int64_t>(0, samples - origin.sample) / batch
+               : stepsFrom(origin.sample, data, restRule)),
+      drawnAtStart(start.drawn) {
+  if (own && samplesToTrain(data, restRule) < data.samples)
+    throw Error("--own-data takes whole batches, and the last of " + data.name +
+                " is short; give the DataLoader drop_last=True");
   if (!data.order && data.batchRows > 0 && batch % data.batchRows != 0)
     throw Error(data.name + " makes batches of " +
                 std::to_string(data.batchRows) + ", and a step takes " +
@@ -61,7 +90,8 @@ StepPlan::StepPlan(const Options &options, const DataSet &data,
                 std::to_string(own ? samples : data.allSamples()) +
                 " samples, expected at least one batch of " +
                 std::to_string(batch) +
-                "; add samples or compile with a smaller --batch");
+                "; add samples, compile with a smaller --batch, or train "
+                "without --drop-last");
   if (epochs <= (INT64_MAX - first) / perEpoch)
     last = std::min(last, first + rest + (epochs - 1) * perEpoch);
   if (last <= start.endedBefore)
@@ -106,12 +136,39 @@ std::int64_t StepPlan::sampleAfter(std::int64_t done,
   if (data.order)
     return data.order->sampleAt(position.epoch, position.sample, place);
   SampleOrder order(options.seed, position.epoch, samples, shuffles);
-  return position.epoch * samples + order.at(position.sample + place);
+  // A short batch is filled up with copies of its own samples.
+  const std::int64_t left = std::max<std::int64_t>(
+      samplesToTrain(data, restRule) - position.sample, 1);
+  return position.epoch * samples + order.at(position.sample + place % left);
 }
 
 BatchShape StepPlan::shapeAfter(std::int64_t done) const {
-  if (!data.order)
+  if (own)
     return {data.entry, batch};
   const DataPosition position = positionAfter(done);
-  return data.order->shapeAt(position.epoch, position.sample);
+  return data.order ? data.order->shapeAt(position.epoch, position.sample)
+                    : data.sizes.shapeFor(samplesToTrain(data, restRule) -
+                                          position.sample);
+}
+
+std::vector<BatchShape> StepPlan::lastBatches() const {
+  std::vector<BatchShape> shapes;
+  if (isEndless || (data.order && data.batchRows > 0))
+    return shapes;
+  // A run that resumes with another batch size has two different rests. The
+  // batches of several shapes come in any order.
+  const std::int64_t end = std::min(last, first + rest + perEpoch);
+  for (std::int64_t done = data.order ? first : first + rest - 1; done < end;
+       done += data.order ? 1 : std::max<std::int64_t>(perEpoch, 1))
+    if (done >= first)
+      shapes.push_back(shapeAfter(done));
+  return shapes;
+}
+
+std::int64_t StepPlan::leftOut() const {
+  if (isEndless || own)
+    return 0;
+  return data.order ? data.order->leftOut
+                    : std::max<std::int64_t>(
+                          samplesToTrain(data, restRule) - perEpoch * batch, 0);
 }

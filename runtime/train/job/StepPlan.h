@@ -22,8 +22,8 @@ namespace partita {
 
 class StepPlan {
 public:
-  /// Throws `Error` if steps are asked for and the samples fill no batch.
-  StepPlan(const Options &options, const DataSet &data, std::int64_t batch,
+  /// Throws `Error` if steps are asked for and an epoch has none.
+  StepPlan(const Options &options, const DataSet &data, std::int64_t usualBatch,
            const RunState &start, const OwnData *own);
 
   /// Moves `state` to where the data stands after its step.
@@ -46,7 +46,14 @@ public:
   /// wait for the workers of a DataLoader.
   BatchShape shapeAfter(std::int64_t done) const;
 
-  /// With several entries, `samples` and `batch` count the places of
+  /// Returns the steps of this process that may have fewer samples than their
+  /// entry. Those of a DataLoader with several shapes never have.
+  std::vector<BatchShape> lastBatches() const;
+  /// Returns the samples of each epoch that no step takes.
+  std::int64_t leftOut() const;
+
+  const RestRule restRule;
+  /// With several shapes, `samples` and `batch` count the places of
   /// BatchOrder. Under --own-data, `samples` are those that all sites read in
   /// an epoch.
   const std::int64_t samples, batch, perEpoch;
@@ -62,10 +69,10 @@ private:
   /// A DataLoader has an order of its own.
   const bool shuffles;
   const DataPosition origin;
-  /// Steps that are left of the origin's epoch.
-  const std::int64_t rest;
   /// This is null without --own-data.
   const OwnData *const own;
+  /// Steps that are left of the origin's epoch.
+  const std::int64_t rest;
   const std::map<std::string, std::int64_t> drawnAtStart;
 
   std::int64_t drawnAfter(std::int64_t done, const OwnData::Owner &owner) const;

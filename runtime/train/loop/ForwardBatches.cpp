@@ -27,17 +27,20 @@ Dims partita::rowsWithSamples(const RankContext &run, const DataSet &data) {
   return rows;
 }
 
-/// Returns the batches of data that one entry takes. The last is filled up with
-/// samples from the beginning.
+/// Returns the batches of data of one shape. The last is filled up with samples
+/// from the beginning, unless an evaluation has an entry of its size.
 static BatchSequence inOneShape(const RankContext &run, const DataSet &data) {
   const std::int64_t samples = data.samples,
                      batch = run.job.entries[data.entry].inputBatch();
   const OwnData *own = run.job.ownersOf(data);
   const Dims rows = rowsWithSamples(run, data);
   const auto perBatch = std::int64_t(rows.size());
-  auto groupAt = [=, entry = data.entry](std::int64_t index) {
+  // The reference of DPO is measured by one entry.
+  const bool isExact = &data == &run.job.evaluation && !own && !data.reference;
+  auto groupAt = [=, &data](std::int64_t index) {
     const auto left = std::max<std::int64_t>(samples - index * perBatch, 0);
-    return BatchGroup{entry, 1, "", left < perBatch ? rows[left] : batch};
+    return BatchGroup{isExact ? data.sizes.shapeFor(left).entry : data.entry, 1,
+                      "", left < perBatch ? rows[left] : batch};
   };
   auto idOf = [=](std::int64_t index, const BatchGroup &, std::int64_t,
                   std::int64_t place) {

@@ -231,7 +231,7 @@ void StepRunner::dropLoader() {
 
 std::size_t StepRunner::entryOf(std::int64_t step) {
   if (!job.training.order)
-    return job.training.entry;
+    return job.plan->shapeAfter(step - 1).entry;
   RankLog::Doing doing(log, Activity::data);
   auto start = std::chrono::steady_clock::now();
   const std::size_t entry = job.plan->shapeAfter(step - 1).entry;
@@ -250,7 +250,7 @@ Loader *StepRunner::trainingLoader() {
     BatchShape shape = givenBatch ? BatchShape{givenBatch->entry}
                                   : job.plan->shapeAfter(done + step);
     return BatchGroup{shape.entry, runners[shape.entry].batches.count(),
-                      std::move(shape.error), /*rows=*/0, shape.cause};
+                      std::move(shape.error), shape.rows, shape.cause};
   };
   auto idOf = [this, done](std::int64_t step, const BatchGroup &group,
                            std::int64_t batch, std::int64_t place) {

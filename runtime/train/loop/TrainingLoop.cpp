@@ -295,10 +295,17 @@ void TrainingLoop::awaitStep(StepResult &result) {
 }
 
 double TrainingLoop::meanLabelWeight() {
-  if (!run.labelSums)
-    return run.trainingLabels.countedShare(plan.batch, [&](std::int64_t place) {
-      return plan.sampleAfter(rank.stepIndex - 1, place) % plan.samples;
-    });
+  if (!ignorableLabels(program))
+    return 1;
+  if (!run.labelSums) {
+    const std::int64_t rows = plan.shapeAfter(rank.stepIndex - 1).rows;
+    const double share =
+        run.trainingLabels.countedShare(rows, [&](std::int64_t place) {
+          return plan.sampleAfter(rank.stepIndex - 1, place) % plan.samples;
+        });
+    // The rows that fill up a short batch weigh nothing.
+    return share * (double(rows) / double(run.current().globalBatch));
+  }
   // Without a thread of its own, or an MPI for several, the comm stream cannot
   // work beside this.
   if (program.workers() > 1 && rank.index < program.workers() &&
@@ -319,13 +326,13 @@ double TrainingLoop::meanLabelWeight() {
 void TrainingLoop::weighLabels() {
   double share = meanLabelWeight();
   rank.labelWeight = share > 0 ? static_cast<float>(1 / share) : 1.0f;
-  if (share > 0 || !run.isFirst() || std::exchange(warnedOfIgnoredBatch, true))
+  if (share > 0 || !run.isLoggingRank() ||
+      std::exchange(warnedOfIgnoredBatch, true))
     return;
   run.progress->finish();
-  std::fprintf(stderr,
-               "warning: all labels of step %lld are ignored; such steps have "
-               "loss 0 and gradients 0\n",
-               static_cast<long long>(rank.stepIndex));
+  std::printf("note: all labels of step %lld are ignored; such steps have "
+              "loss 0 and gradients 0\n",
+              static_cast<long long>(rank.stepIndex));
 }
 
 void TrainingLoop::noteViolation(unsigned long long note) {

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import math
 from collections.abc import Mapping
@@ -107,7 +108,11 @@ def padded(arrays: Arrays, padding: Mapping[Any, Padding]) -> Arrays:
 
 class LoaderRows(Samples):
     """`given` is a DataLoader, or has one with the `paths` of its fields, their
-    `padding`, its `words` and the `steps` of an epoch, as train() has found them."""
+    `padding`, its `words` and the `steps` of an epoch, as train() has found them.
+
+    A short batch is served with copies of its rows. The program learns how many
+    there are and keeps them out of the loss, unless train() says `may_fill`.
+    """
 
     def __init__(
         self, given: Any, seed: int, inputs: list[Input], evaluates: bool
@@ -125,7 +130,9 @@ class LoaderRows(Samples):
         self._evaluates = evaluates
         self._batch_of = functools.lru_cache(maxsize=4)(self._make_batch)
         self.is_sequential = self._loader.is_sequential
-        self._rows = 0
+        # The data of a stored run may lack the key, and have been filled up.
+        self._may_fill: bool = facts.get("may_fill", "paths" in facts)
+        self._rows = self._missing = 0
         self._is_mapping = True
         self._shapes: dict[Any, tuple[int, ...]] = {}
 
@@ -141,11 +148,23 @@ class LoaderRows(Samples):
         return {
             "_rows": rows,
             "_steps": steps,
+            "_missing": self._count_missing(rows),
             "_shapes": {name: x.shape[1:] for name, x in arrays.items()},
             "_is_mapping": self._paths is not None
             or isinstance(first, Mapping),
             "length": ((steps or ENDLESS) - 1) * rows + last,
         }
+
+    def _count_missing(self, rows: int) -> int:
+        """Returns the rows that the last batch of an epoch lacks."""
+        if self._evaluates or self._may_fill or self.is_sequential:
+            return 0
+        # The step that needs a bad sample reports it, after a checkpoint.
+        with contextlib.suppress(Exception):
+            if self._loader.may_end_short():
+                last = self._loader.batch(0, self._steps - 1)
+                return max(rows - rows_in(arrays_in(last, self._paths)), 0)
+        return 0
 
     def adopt(self, attributes: dict[str, Any]) -> None:
         super().adopt(attributes)
@@ -158,21 +177,19 @@ class LoaderRows(Samples):
         return {
             "batch_rows": self._rows,
             "joint_rows": self._rows if is_joint else 1,
+            "missing_rows": self._missing,
             "is_endless": not self._steps,
         }
 
     def notes(self) -> list[str]:
-        loader, notes = self._loader.loader, []
-        if self._loader.is_stream and loader.num_workers > 1:
-            notes.append("is read by one worker, in the order of num_workers=0")
-        if not self._evaluates and self._is_filled_up():
-            ends = "may end" if self.is_sequential else "ends"
-            notes.append(
-                f"{ends} a pass with a short batch, which is filled up with "
-                "copies of its own samples, and these count in the loss"
-                + "; drop_last=True avoids that" * self._loader.collates
-            )
-        return notes
+        if self._evaluates or not (self._may_fill and self._is_filled_up()):
+            return []
+        ends = "may end" if self.is_sequential else "ends"
+        return [
+            f"{ends} a pass with a short batch, which is filled up with "
+            "copies of its own samples, and these count in the loss"
+            + "; drop_last=True avoids that" * self._loader.collates
+        ]
 
     def _is_filled_up(self) -> bool:
         return self._loader.may_end_short()
@@ -222,8 +239,12 @@ class LoaderRows(Samples):
         return arrays
 
     def _check_size(self, rows: int, is_last: bool) -> None:
-        if rows > self._rows or (rows < self._rows and not is_last):
+        is_foreseen = (
+            self._evaluates or self._may_fill or rows == self._rows - self._missing
+        )
+        if rows > self._rows or (rows < self._rows and not (is_last and is_foreseen)):
             raise UnseenShapeError(
                 f"has {rows} samples, and batch 0 has {self._rows}: {UNSEEN}. "
-                "Give all one size, or compile an --entry for each"
+                "Give all one size, as drop_last=True does, or compile an --entry "
+                "for each"
             )

@@ -118,8 +118,6 @@ class LoaderSteps(LoaderRows):
 
     def _is_filled_up(self) -> bool:
         sizes = {each.rows for each in self._entries}
-        if not self._facts.get("may_fill", True):
-            return False
         if "step_sizes" in self._facts:
             return not sizes.issuperset(self._facts["step_sizes"])
         if self.is_sequential:
@@ -193,9 +191,7 @@ class LoaderSteps(LoaderRows):
                 parts[number] = self._arrays(number)
                 count = rows_in(parts[number])
             rows += ((number, row) for row in range(count))
-        may_fill = self._evaluates or (
-            ends and self._facts.get("may_fill", True)
-        )
+        may_fill = self._evaluates or (ends and self._may_fill)
         entry = self._choose(list(parts.values()), len(rows), may_fill)
         if loader.has_separate_rows:
             return _Step(entry, rows, {})
