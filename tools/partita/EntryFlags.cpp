@@ -180,7 +180,12 @@ void EntryFlags::chooseLeader(StringRef path, frontend::ModelOptions &options) {
 
 std::string EntryFlags::nameOf(const EntryRequest &request) const {
   SmallVector<std::string> parts;
-  if (!request.file.empty())
+  // A short batch of the first shape may have an export of its own.
+  const bool isOfFirst =
+      request.isRest && llvm::none_of(requests, [&](const EntryRequest &other) {
+        return !other.isRest && other.file == request.file;
+      });
+  if (!request.file.empty() && !isOfFirst)
     parts.push_back(llvm::sys::path::stem(request.file).str());
   for (const auto &[name, size] : request.dims)
     if (varying.count(name) > 0)

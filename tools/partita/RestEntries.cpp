@@ -20,7 +20,8 @@ static EntryRequest restOf(const Compilation &compiler, llvm::StringRef name,
   // A shape that only evaluates takes the place of one that trains.
   for (const bool ofTraining : {true, trains})
     for (const EntryRequest &each : compiler.entries.requests)
-      if (each.trains == ofTraining && compiler.entries.nameOf(each) == name)
+      if (!each.isRest && each.trains == ofTraining &&
+          compiler.entries.nameOf(each) == name)
         rest = each;
   rest.batch = rows;
   rest.trains = trains;

@@ -40,7 +40,7 @@ from .batches import (
 )
 from .buckets import covering
 from .datasets import Datasets, Example, Paths, Tensors, split, stacked
-from .padding import MOST_SHAPES, Lengths, Wishes, size_of
+from .padding import Lengths, Wishes, size_of
 from .survey import Shapes
 from .unsendable import refusal_of
 
@@ -193,13 +193,14 @@ class DataLoaders(Datasets):
             begin + place * joined, begin + min((place + 1) * joined, self._steps)
         )
 
-    def rows_of_last_step(self, joined: int, steps: int) -> int | None:
+    def rows_of_last_step(self, joined: int, steps: range) -> int | None:
         """Returns None if the end of a pass is not within sight."""
         loader, count = self._loaders[0], self._steps
         if not count:
-            reach = range(min(steps * joined, _SIGHT_IN_STREAMS))
+            sight = steps.start * joined + _SIGHT_IN_STREAMS
+            reach = range(steps.start * joined, min(steps.stop * joined, sight))
             count = next((i + 1 for i in reach if loader.draw(0, i)[1]), 0)
-        if not count or math.ceil(count / joined) > steps:
+        if not count or math.ceil(count / joined) > steps.stop:
             return None
         last = self.batch
         # The step that needs a bad sample reports it, after a checkpoint.
@@ -385,7 +386,7 @@ class DataLoaders(Datasets):
         wishes, survey = self.wishes, self.lengths.surveys[0]
         shapes = {tuple(each.values()) for each in survey.drawn}
         return not (wishes.max_length or wishes.pad_values) and (
-            len(shapes) <= (wishes.max_shapes or MOST_SHAPES) != 1
+            len(shapes) <= wishes.most_shapes != 1
         )
 
     def has_generators(self) -> bool:

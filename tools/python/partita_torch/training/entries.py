@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import onnx_ir as ir
+import torch
 
 from ..digests import digest_of
 from ..errors import InputError
@@ -19,20 +20,17 @@ from .batch_checks import evaluates_across_samples, filling_changes_loss
 from .data_loaders import DataLoaders
 from .datasets import stacked
 from .export import DATASETS, Export
-from .padding import MOST_SHAPES, size_of
+from .padding import size_of
 from .shapes import Shape, ShapeChoice
 
-_IF_SHORT = (
-    ". That is an epoch's short last batch: drop_last=True leaves it out, and "
-    "max_shapes=1 fills it up with copies, which count in the loss"
-)
+_IF_SHORT = ". That is an epoch's short last batch: drop_last=True leaves it out"
 
 
 @dataclasses.dataclass
 class Entries:
     # These files have to lie beside the model.
     files: list[Path] = dataclasses.field(default_factory=list)
-    options: dict[str, list[str]] = dataclasses.field(default_factory=dict)
+    options: dict[str, Any] = dataclasses.field(default_factory=dict)
 
 
 def add_entries(export: Export, seed: int, first_step: int) -> Entries:
@@ -40,8 +38,12 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
     entries, tracer = Entries(), _Tracer(export)
     if isinstance(export.data, DataLoaders):
         shapes = _shapes_of_loaders(export, tracer, seed, first_step)
+        is_joined = export.script.extent.batch > export.data.batch
+        if is_joined and export.script.wishes.max_shapes == 1:
+            entries.options["drop_last"] = True
     else:
         shapes = _shapes_of_datasets(export, tracer, seed)
+        shapes += _rests_of_datasets(export, tracer, has_eval_shape=bool(shapes))
     for shape in shapes:
         is_optional = shape.is_optional and not (
             shape.is_short
@@ -65,7 +67,7 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
                 )
             continue
         words = [f"batch={shape.rows}"]
-        words += ["optional"] * is_optional
+        words += ["optional"] * is_optional + ["rest"] * shape.is_rest
         words += ["train-only"] * (not shape.evaluates)
         flag = "entry" if shape.trains else "eval_entry"
         entries.options.setdefault(flag, []).append(",".join(words + source))
@@ -81,16 +83,20 @@ def _shapes_of_loaders(
     """Returns the further shapes, and tells the workers how to choose them."""
     script, data = export.script, export.data
     assert isinstance(data, DataLoaders)
-    most = script.wishes.max_shapes or MOST_SHAPES
+    most, keeps_rest = script.wishes.most_shapes, script.extent.keeps_rest
     choice = ShapeChoice(
         data,
         export.used_fields(),
         script.extent.batch // data.batch,
-        most if data.is_irregular or script.extent.keeps_rest else 1,
+        most if data.is_irregular or keeps_rest else 1,
     )
     tracer.note_leader(choice.entries[0])
     with data.reading():
-        choice.add_training(seed, range(first_step, script.extent.last_step()))
+        steps = range(first_step, script.extent.last_step())
+        choice.add_training(seed, steps, keeps_rest)
+    # Only max_shapes=1 asks for copies, or a run that has begun with them.
+    has_copies = not keeps_rest and "own_data" not in script.options
+    choice.facts["data"].setdefault("may_fill", has_copies)
     # The traces show whether the size of a prediction depends on the length.
     predicts = bool(script.callbacks.compute_metrics)
     for shape in choice.entries[1:] if predicts else ():
@@ -155,6 +161,55 @@ def _shapes_of_datasets(
     return shapes
 
 
+def _rests_of_datasets(
+    export: Export, tracer: "_Tracer", has_eval_shape: bool
+) -> list[Shape]:
+    """Returns the short last batches that will need entries.
+
+    A program asks for those that are missed here, but is then compiled again, and
+    from the first trace, which may have the batch size as a number.
+    """
+    data, paths, extent = export.data, export.recipe.paths, export.script.extent
+    if "own_data" in export.options:
+        return []
+    steps, rest = divmod(data.count_samples(), extent.batch)
+    trains = rest and extent.keeps_rest and extent.last_step() > steps
+    held_out = len(data.datasets.get("eval_data", ())) % extent.batch
+    evaluates = held_out and not has_eval_shape and evaluates_across_samples(export)
+    if not (trains or evaluates):
+        return []
+    row, used = data.reader(paths)(range(1)), export.used_fields()
+    fields = {
+        paths[k]: tuple(x.shape[1:]) for k, x in row.items() if paths[k] in used
+    }
+    leader = Shape(extent.batch, fields, lambda: row, is_rest=True)
+    if not has_eval_shape:
+        tracer.note_leader(leader)
+    shapes = []
+    if trains and not _may_ignore_rows(export):
+        shapes.append(dataclasses.replace(leader, rows=rest, is_short=True))
+    if evaluates:
+        shapes.append(
+            dataclasses.replace(leader, rows=held_out, trains=False, evaluates=True)
+        )
+    return shapes
+
+
+def _may_ignore_rows(export: Export) -> bool:
+    """True if the program can probably fill up a batch with ignored labels."""
+    norm = torch.nn.modules.batchnorm._BatchNorm
+    return (
+        export.recipe.loss_flag in ("cross_entropy", "causal_lm")
+        and _has_free_batch(export.model)
+        and not any(isinstance(x, norm) for x in export.recipe.root.modules())
+    )
+
+
+def _has_free_batch(model: ir.Model) -> bool:
+    sizes = model.graph.inputs[0].shape
+    return sizes is not None and not isinstance(sizes[0], int)
+
+
 class _Tracer:
     """A trace serves all batch sizes, unless the step has needed to know its own."""
 
@@ -169,9 +224,7 @@ class _Tracer:
         self._note(shape, self._export.model, [])
 
     def _note(self, shape: Shape, model: ir.Model, source: list[str]) -> None:
-        sizes = model.graph.inputs[0].shape
-        has_free_batch = sizes is not None and not isinstance(sizes[0], int)
-        self._sources[self._key_of(shape, has_free_batch)] = source
+        self._sources[self._key_of(shape, _has_free_batch(model))] = source
         self._outputs.append(
             [x.shape[1:] for x in model.graph.outputs if x.shape]
         )

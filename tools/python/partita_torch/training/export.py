@@ -165,7 +165,7 @@ class Export:
             if path in found and path in used
         ]
         # To keep to one shape, workers convert what loses nothing by that.
-        if self.script.wishes.max_shapes == 1 and not self.eval_fault:
+        if self.script.wishes.most_shapes == 1 and not self.eval_fault:
             return not all(np.can_cast(*each, "same_kind") for each in types)
         return any(evaluated.kind != own.kind for evaluated, own in types)
 

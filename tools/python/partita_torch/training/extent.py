@@ -42,8 +42,8 @@ class Extent:
             self._epochs = 1
         # This stays 0 where nothing happens by epochs, so that no stream is counted.
         self.per_epoch = 0
-        # If this is set, the batches that fill no step make a smaller one.
-        self.keeps_rest = bool(data.batch)
+        # If this is set, the samples that fill no step make a smaller one.
+        self.keeps_rest = bool(data.batch) or not options.get("drop_last")
 
     def take_one_shape(self) -> bool:
         """Returns True if that changes the steps of an epoch."""
@@ -77,13 +77,13 @@ class Extent:
             return
         joined = self.batch // self._data.batch
         yield Routine(f"step      joins {joined} batches of the DataLoader")
-        if rest := self.batches_left_out():
+        if rest := self._batches_left_out():
             yield (
                 f"note: the last {rest} batch(es) of each epoch fill no step, "
                 "and are left out"
             )
 
-    def batches_left_out(self) -> int:
+    def _batches_left_out(self) -> int:
         """Returns the batches at the end of an epoch that a run of one shape drops."""
         if self.keeps_rest or not (self._data.batch and self.per_epoch):
             return 0

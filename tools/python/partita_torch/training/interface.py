@@ -192,7 +192,8 @@ def train(
                 max_length,
                 pad_values,
                 steps and steps * accumulation,
-                max_shapes or (1 if has_replicas(options) else max_shapes),
+                max_shapes,
+                has_replicas=has_replicas(options),
             ),
             keep_modes,
             placement,
@@ -220,13 +221,6 @@ def train(
         script.extent.count_epoch(
             bool(on_epoch_end) or any(x.counts_epochs for x in schedulers)
         )
-        rest = script.extent.batches_left_out()
-        if rest and not max_shapes:
-            raise InputError(
-                f"the last {rest} batch(es) of each epoch fill no step, and gossip "
-                "and DiLoCo take no smaller one. Choose a batch= that divides the "
-                "epoch, or pass max_shapes=1 to leave them out"
-            )
         return Call(script, keywords, resolved, rehearse).run()
 
     with contextlib.ExitStack() as stack:
@@ -238,7 +232,7 @@ def train(
 
 
 def has_replicas(options: Mapping[str, Any]) -> bool:
-    """True if gossip or DiLoCo is asked for, which take one shape only."""
+    """True if gossip or DiLoCo is asked for."""
     words = f"{options.get('sync')} {options.get('allow')}"
     return "gossip" in words or "diloco" in words or "own_data" in options
 

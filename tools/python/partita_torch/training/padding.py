@@ -38,6 +38,12 @@ class Wishes:
     max_shapes: int | None = None
     # If this is set, it says why no field is padded.
     against_padding: str = ""
+    has_replicas: bool = False
+
+    @property
+    def most_shapes(self) -> int:
+        """By default, replicas have one shape, and one more for a short batch."""
+        return self.max_shapes or (1 if self.has_replicas else MOST_SHAPES)
 
     def __post_init__(self) -> None:
         if self.max_shapes not in (None, *range(1, MOST_SHAPES + 1)):
@@ -176,7 +182,7 @@ class Lengths:
         for padded, padding in zip(rows, self.paddings, strict=True):
             padding |= self._fills(shapes, padded)
         own = {path: self._shape_for(path, dims, loaders=1) for path in shapes}
-        if self._wishes.max_shapes != 1 and (
+        if self._wishes.most_shapes != 1 and (
             size_of(shapes) > _MUCH_LONGER * size_of(own)
         ):
             self.paddings[0] = self._fills(own, rows[0])

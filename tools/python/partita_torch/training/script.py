@@ -53,8 +53,15 @@ class Script:
     def _measure_data(self) -> None:
         self.data = self._open_data()
         self.extent = Extent(self.data, self.options, self.accumulation)
-        if self.wishes.max_shapes == 1:
+        if not self.data.batch:
+            return
+        if self.wishes.max_shapes == 1 or "own_data" in self.options:
             self.extent.take_one_shape()
+        elif self.options.get("drop_last"):
+            raise InputError(
+                "a DataLoader makes its own batches; give drop_last=True to it, "
+                "not to train()"
+            )
 
     def forgo_padding(self, reason: str) -> None:
         """Lets each batch keep the shape that its collate function gives it."""

@@ -37,6 +37,8 @@ class Shape:
     is_optional: bool = False
     # That larger entry would train on copies of the rows of this short step.
     is_short: bool = False
+    # The entry takes only the short last batch of a Dataset.
+    is_rest: bool = False
     # These are batches of eval_data, whose types differ from those of training.
     has_other_types: bool = False
 
@@ -132,17 +134,19 @@ class ShapeChoice:
         )
         return min(fitting, key=lambda x: size_of(x.fields), default=None)
 
-    def add_training(self, seed: int, steps: range) -> None:
+    def add_training(self, seed: int, steps: range, keeps_rest: bool) -> None:
         """Adds what these steps of a run need, and buckets of lengths."""
         data, facts = self._data, self.facts["data"]
         if data.is_irregular:
             self._add_irregular(seed, steps)
             facts |= {"may_fill": False, "is_uneven": data.is_uneven}
-        elif self._most == 1:
+        elif not keeps_rest:
             return
-        elif rows := data.rows_of_last_step(self._joined, steps.stop):
+        elif rows := data.rows_of_last_step(self._joined, steps):
             facts["step_sizes"] = [rows]
             if rows < self._leader.rows:
+                # add_entries() insists on the entry if copies would matter.
+                facts["may_fill"] = True
                 self.entries.append(
                     dataclasses.replace(
                         self._leader,
@@ -215,7 +219,7 @@ class ShapeChoice:
     def _add_buckets(self) -> None:
         """Only the most common size of a step is worth several lengths."""
         keys = [(each.rows, self._rigid(each)) for each in self._scanned]
-        if not self._top or not keys:
+        if not self._top or not keys or self._most == 1:
             return
         usual = collections.Counter(keys).most_common(1)[0][0]
         steps = list(
