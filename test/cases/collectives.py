@@ -159,9 +159,8 @@ def e06(setting):
         result = setting.run(even, 2, ["--data", data, "--epochs", "2",
                                        "--metrics", metrics], mpi)
         check(result.returncode == 0, result.stderr)
-        check(len(losses(metrics)) == 12, "12 steps in two epochs")
-        check("each epoch leaves out 9 of 93 samples" in result.stdout,
-              result.stdout)
+        check(len(losses(metrics)) == 14, "14 steps in two epochs")
+        check("leaves out" not in result.stdout, result.stdout)
         result = setting.run(uneven, 2, ["--data", data, "--epochs", "2",
                                          "--watchdog", "2"], mpi, limit=60)
         check(result.returncode == 1, "exit code %d" % result.returncode)

@@ -113,7 +113,7 @@ class Subject:
                 return f"compiler bug: exit {result.returncode} {result.stderr}"
             if result.returncode:
                 return result.stderr[max(result.stderr.find("error:"), 0) :]
-            if found := re.search("is left out: (?!the replicas).*", result.stderr):
+            if found := re.search("is left out: (?!.*a replica).*", result.stderr):
                 return f"error: an entry {found[0]}"
         return ""
 

@@ -140,7 +140,10 @@ protected:
   int stopWith(const std::string &signal, const std::string &target,
                bool mpi) const;
 
-  std::string data() const { return "--data " + folder.string() + " "; }
+  /// The program has no entry for the rest of an epoch.
+  std::string data() const {
+    return "--data " + folder.string() + " --drop-last ";
+  }
 
   fs::path folder;
 };

@@ -203,18 +203,18 @@ def test_only_what_is_padded_or_named_is_padded():
     assert opened(single, x=7).padding == {("x",): ((5,), 7, False)}
 
 
-def test_a_short_last_batch_always_gets_its_note():
+def test_the_program_learns_of_a_short_last_batch():
     data = pairs(6)
     batches = [default_collate(data[:4]), default_collate(data[4:])]
-    for loader, is_short in (
-        (DataLoader(data, 4), True),
-        (DataLoader(data, 4, drop_last=True), False),
-        (DataLoader(data, batch_sampler=[[0, 1], [2]]), True),
-        (DataLoader(data, batch_sampler=[[0, 1], [2, 3]]), False),
-        (DataLoader(batches, None), True),
-        (DataLoader(batches[:1], None), False),
+    for loader, missing in (
+        (DataLoader(data, 4), 2),
+        (DataLoader(data, 4, drop_last=True), 0),
+        (DataLoader(data, batch_sampler=[[0, 1], [2]]), 1),
+        (DataLoader(data, batch_sampler=[[0, 1], [2, 3]]), 0),
+        (DataLoader(batches, None), 2),
+        (DataLoader(batches[:1], None), 0),
     ):
-        assert len(rows_of(loader).notes()) == is_short
+        assert rows_of(loader).describe()["missing_rows"] == missing
 
 
 def test_padding_follows_the_collator():

@@ -80,8 +80,9 @@ def losses_in_pytorch(steps, weights=None):
     samples = SeededDataset(runpy.run_path("own.py")["samples"](), seed=5)
 
     def batch(step):
-        samples.set_epoch(step // 2)
-        return default_collate([samples[step % 2 * 4 + i] for i in range(4)])
+        samples.set_epoch(step // 3)
+        rows = range(len(samples))[step % 3 * 4 :][:4]
+        return default_collate([samples[i] for i in rows])
 
     loss = functools.partial(torch.nn.functional.cross_entropy, weight=weights)
     return [x for x, _ in sgd(network(3, 8, 8), map(batch, range(steps)), loss)]
@@ -103,7 +104,7 @@ def test_any_plan_trains_on_the_same_draws(programs, plan, workers, launcher):
     found = losses_of(programs(plan), flags, launcher)
     # The first sample is also made to try the Dataset.
     made = collections.Counter(Path("made").read_text().split())
-    assert {made[str(i)] for i in range(1, 8)} == {3}, "once per host and epoch"
+    assert {made[str(i)] for i in range(1, 8)} == {2}, "once per host and epoch"
     weights = torch.tensor([1, 2, 0.5]) if plan == MICRO else None
     assert found == pytest.approx(losses_in_pytorch(6, weights), rel=2e-5)
 

@@ -125,10 +125,10 @@ def test_scalar_outputs_are_metrics(plan):
     if "micro" in plan:
         assert "output 'spread' is left out of the evaluation" in said
     else:
-        # The last batch is filled up with samples from the beginning.
+        # The last batch has only its own samples.
         spreads = [
             net(x[rows], y[rows])["spread"].item()
-            for rows in ([0, 1, 2, 3], [4, 5, 0, 1])
+            for rows in ([0, 1, 2, 3], [4, 5])
         ]
         assert last("eval_spread") == pytest.approx(
             np.average(spreads, weights=[4, 2]), rel=1e-5

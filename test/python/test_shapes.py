@@ -289,6 +289,40 @@ def test_a_single_last_sample_keeps_its_shape_on_two_ranks(capsys):
     assert "2 of [1, 4]" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize(
+    "step", [contrast, pytest.param(squared_error, marks=pytest.mark.full)]
+)
+def test_the_rest_of_a_dataset_is_a_step_that_the_schedule_counts(step):
+    ours, data, held_out = Layers(), pairs(7), pairs(6)
+    theirs = copy.deepcopy(ours)
+
+    def objects(module):
+        optimizer = torch.optim.SGD(module.parameters(), 0.1)
+        return optimizer, torch.optim.lr_scheduler.StepLR(optimizer, 1, 0.5)
+
+    optimizer, scheduler = objects(theirs)
+    for _ in range(2):
+        for batch in DataLoader(data, 4):
+            optimizer.zero_grad()
+            step(theirs, batch).backward()
+            optimizer.step()
+        scheduler.step()
+    optimizer, scheduler = objects(ours)
+    options = dict(optimizer=optimizer, scheduler=scheduler, lr=None, epochs=2)
+    options |= dict(scheduler_interval="epoch", batch=4, no_shuffle=True)
+    result = call(ours, data, step=step, eval_data=held_out, **options)
+    expect_state(ours, theirs)
+    assert result["eval_loss"] == evaluated(ours, DataLoader(held_out, 4), step)
+
+
+@pytest.mark.full
+def test_replicas_count_each_sample_of_a_short_batch_once():
+    module, loader = Layers(), DataLoader(pairs(7), 4)
+    expected = [squared_error(module, batch).item() for batch in loader]
+    result = call(module, loader, loss="mse", lr=0, ranks=2, sync="gossip")
+    assert losses_of(result) == pytest.approx(expected, rel=1e-4)
+
+
 def test_a_short_batch_without_an_entry_is_refused():
     def step(module, batch):
         return (module(batch[0]) - batch[1]).view(4, 2, 2).square().sum()

@@ -134,6 +134,17 @@ class Trial:
             ).items()
         }
 
+    def whole_batches(self):
+        """Returns data that fill their micro-batches, as a loss across samples needs."""
+        (source,) = self.folder.glob("train.src/train.c*")
+        found = re.search(r"Accumulation\{\s*(\d+)", source.read_text())
+        rows = int(found[1]) if found else 1
+        (self.folder / "whole").mkdir(exist_ok=True)
+        for file in (self.folder / "data").iterdir():
+            array = np.load(file)
+            np.save(self.folder / "whole" / file.name, array[len(array) % rows :])
+        return "whole"
+
     def train(self, start):
         """Returns what train_twin does."""
         net, metrics = self.case.network, self.folder / "metrics"
@@ -146,7 +157,7 @@ class Trial:
             "metrics",
             "--check-replicas",
             # An evaluation between two steps must leave no trace in the next.
-            *["--eval-data", "data", "--eval-every", 1]
+            *["--eval-data", self.whole_batches(), "--eval-every", 1]
             * (self.case.seed % 3 == 0),
             *["--predict", "out"] * bool(outputs),
         )

@@ -56,7 +56,9 @@ def mpirun(ranks):
 
 
 def command(flags, program):
-    return f"{program} --data data --metrics metrics.jsonl --threads 1 {flags}".split()
+    """The samples that are left out make an epoch's end differ from the data's."""
+    usual = "--data data --drop-last --metrics metrics.jsonl --threads 1"
+    return f"{program} {usual} {flags}".split()
 
 
 def remove(*folders):

@@ -77,7 +77,7 @@ class Reader:
     def reads(self, files=None, flags=""):
         if files:
             store(files)
-        said = self.h.start(f"--lr 0 --epochs 1 {flags}")
+        said = self.h.start(f"--lr 0 --epochs 1 --drop-last {flags}")
         expect_close(metric("loss"), self.losses, f"{files} {flags}", 1e-5)
         return said
 

@@ -93,7 +93,8 @@ def evaluation(h):
     losses = F.cross_entropy(x.flatten(1), y, reduction="none")
     for flags in ("--eval-data sets/val", "--data sets --eval-data sets"):
         h.start(f"--resize 13 --lr 0 --epochs 1 --eval {flags}")
-        expect_close(metric("loss"), losses[:10].view(2, -1).mean(1), flags)
+        means = [each.mean() for each in losses.split(BATCH)]
+        expect_close(metric("loss"), means, flags)
         expect_close(metric("eval_loss"), [losses[y == 2].mean()], flags)
     expect_text(
         run("./train", "--eval", "--eval-data", "sets/val", status=1),
@@ -237,7 +238,7 @@ def test_images(h):
         return metric("loss")
 
     expected = losses()
-    assert len(set(expected)) == 6, "epochs repeat their augmentation"
+    assert len(set(expected)) == 9, "epochs repeat their augmentation"
     for plan in h.plans(
         "--grid d=3 --split *Conv=domain.h:d", "--ranks 1", "--micro-batch 2"
     ):

@@ -113,7 +113,7 @@ def test_defaults(h):
     train("--steps 99 --resume published")
     assert metric("loss") == losses
     said = train("--steps 99 --checkpoint short")
-    expect_text(said, "warning: this run has only 3 rounds of 30 steps")
+    expect_text(said, "note: this run has only 3 rounds of 30 steps")
     assert metric("loss") != losses
     for folder in "short", "long":
         assert "rounds of 30 steps, and" not in train(

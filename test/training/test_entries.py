@@ -339,12 +339,8 @@ def test_refusals(h):
         (f"{usual} --entry h", 2, "expected NAME=N"),
         (f"{usual} --entry depth=3", 1, "no symbolic dimension"),
         (f"{usual} --entry file=none.onnx", 1, "none.onnx"),
-        (f"{usual} --entry h=4 --ranks 2 --sync gossip", 1, "one shape only"),
-        (
-            f"{usual} --entry h=4,optional --ranks 2 --sync diloco",
-            0,
-            "left out",
-        ),
+        (f"{usual} --entry h=4 --ranks 2 --sync gossip", 0, "share the state"),
+        (f"{usual} --entry depth=3,optional", 0, "left out"),
     ):
         expect_text(h.lower(flags, status), message)
     h.compile(f"{usual} --entry h=4")
