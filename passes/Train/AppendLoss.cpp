@@ -277,9 +277,12 @@ private:
   /// Evaluates a loss that the model reduces over the batch.
   void finishBatchEval(func::FuncOp eval) {
     OpBuilder builder(eval.front().getTerminator());
-    SampleTerms terms =
-        takeApartBySample(builder, NameLoc::get(builder.getStringAttr("loss")),
-                          only().chosenResult(eval), *batch);
+    const Location loc = NameLoc::get(builder.getStringAttr("loss"));
+    const Value number = only().chosenResult(eval);
+    SampleTerms terms = takeApartBySample(builder, loc, number, *batch);
+    // A sum of several means needs no entry for a short batch either.
+    if (terms.isOfBatch)
+      terms = takeApartTerm(builder, loc, number, *batch);
     evaluatesBatches = terms.isOfBatch;
     setResults(eval, terms.values, {"losses"});
     if (terms.divisors)

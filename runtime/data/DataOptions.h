@@ -68,6 +68,9 @@ struct DataOptions {
   /// True if the run resumes one that has divided uint8 by 255 for all
   /// features, whether or not they are pictures.
   bool scalesAllBytes = false;
+  /// True if it resumes one that has trained on the copies that fill up the
+  /// short batch of a DataLoader.
+  bool countsCopies = false;
 
   ImageOptions images;
   /// Threads of each rank that decode images; 0: by the number of cores.

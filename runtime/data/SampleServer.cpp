@@ -219,6 +219,7 @@ SampleServer::SampleServer(const Entries &entries, const DataOptions &options,
   if (Json &datasets = request["datasets"]; servesTwice)
     datasets.push_back({datasets[0][0], datasets[0][1], /*evaluates=*/true});
   request["workers"] = workers;
+  request["counts_copies"] = options.countsCopies;
   request["has_other_hosts"] = hasOtherHosts;
   for (bool trains : {true, false})
     for (const std::size_t entry : selectShapes(entries, trains))

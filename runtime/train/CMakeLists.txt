@@ -27,6 +27,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   job/InputComparison.cpp
   job/Job.cpp
   job/LrSchedule.cpp
+  job/MissingEntries.cpp
   job/OptimizerStart.cpp
   job/Options.cpp
   job/OuterOptimizer.cpp

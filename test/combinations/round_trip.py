@@ -233,8 +233,6 @@ def round_trip(model, flags, run_flags, toolchains):
     expect_near(
         np.load("predicted/logits.npy"), outputs["logits"], tolerance, "logits"
     )
-    # A sum of means is evaluated micro-batch by micro-batch.
-    if not (placement.micro and options.loss == "output:means"):
-        loss = reference.loss(outputs, labels[:batch], list(range(batch)))
-        expect_near(metric("eval_loss"), [loss], tolerance, "--eval")
-        expect_trial(options, loss, tolerance)
+    loss = reference.loss(outputs, labels[:batch], list(range(batch)))
+    expect_near(metric("eval_loss"), [loss], tolerance, "--eval")
+    expect_trial(options, loss, tolerance)

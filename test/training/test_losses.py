@@ -375,7 +375,8 @@ def test_eval_of_batch_loss(h):
     h.expect_evaluation((model(x[:4]) + model(x[4:])) / 2)
     assert "warning" not in h.start("--epochs 0 --eval")
     write_data(x=x[:7])
-    expect_text(h.start("--epochs 0 --eval"), "3 of 4 samples", "whole batches")
+    said = h.start("--epochs 0 --eval", status=1)
+    expect_text(said, "3 of 4 samples", "--entry batch=3")
 
 
 @forms(full="cpu-plans cuda-plans")

@@ -134,6 +134,7 @@ def train(task: Task, folder: Path, method: str, seed: int, steps: int) -> Any:
     call(
         folder,
         *(f"./{method}", "--quiet", "--data", "train", "--steps", steps),
+        "--drop-last",
         *("--seed", seed, "--weights", "initial.safetensors"),
         *("--lr-schedule", "cosine", "--warmup", steps // 20),
         *("--eval", "--eval-data", "test", "--metrics", "metrics"),

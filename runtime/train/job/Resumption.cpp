@@ -350,6 +350,7 @@ void partita::continueOptions(Options &options, const CheckpointIndex &before,
   // Such a run leaves out the rest of an epoch anyway, so this is no change.
   if (before.state.hasWholeBatches)
     options.recipe.erase("--drop-last");
+  options.data.countsCopies = before.state.hasWholeBatches;
   if (options.trains() && options.schedule.table.empty() &&
       before.identity.settings.count(kScheduleTableFlag) > 0)
     throw Error("the run of the checkpoint follows a --schedule-table; give "

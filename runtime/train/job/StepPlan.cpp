@@ -36,18 +36,17 @@ static RestRule settleRest(const Options &options, const DataSet &data,
 }
 
 /// Returns the samples of one shape, without the rows that the last batch of a
-/// DataLoader lacks. Earlier releases have trained on copies in their place.
-static std::int64_t samplesToTrain(const DataSet &data, RestRule rule) {
-  return data.samples -
-         (rule == RestRule::keptIfCompiled ? 0 : data.missingRows);
+/// DataLoader lacks.
+static std::int64_t samplesToTrain(const DataSet &data) {
+  return data.samples - data.missingRows;
 }
 
 /// Returns the steps from a place to the end of its epoch.
 static std::int64_t stepsFrom(std::int64_t place, const DataSet &data,
                               RestRule rule) {
-  return data.order ? data.order->batchesFrom(place)
-                    : data.sizes.countBatches(
-                          samplesToTrain(data, rule) - place, rule);
+  return data.order
+             ? data.order->batchesFrom(place)
+             : data.sizes.countBatches(samplesToTrain(data) - place, rule);
 }
 
 StepPlan::StepPlan(const Options &options, const DataSet &data,
@@ -67,7 +66,7 @@ StepPlan::StepPlan(const Options &options, const DataSet &data,
       rest(own ? std::max<std::int64_t>(0, samples - origin.sample) / batch
                : stepsFrom(origin.sample, data, restRule)),
       drawnAtStart(start.drawn) {
-  if (own && samplesToTrain(data, restRule) < data.samples)
+  if (own && data.missingRows > 0)
     throw Error("--own-data takes whole batches, and the last of " + data.name +
                 " is short; give the DataLoader drop_last=True");
   if (!data.order && data.batchRows > 0 && batch % data.batchRows != 0)
@@ -137,8 +136,8 @@ std::int64_t StepPlan::sampleAfter(std::int64_t done,
     return data.order->sampleAt(position.epoch, position.sample, place);
   SampleOrder order(options.seed, position.epoch, samples, shuffles);
   // A short batch is filled up with copies of its own samples.
-  const std::int64_t left = std::max<std::int64_t>(
-      samplesToTrain(data, restRule) - position.sample, 1);
+  const std::int64_t left =
+      std::max<std::int64_t>(samplesToTrain(data) - position.sample, 1);
   return position.epoch * samples + order.at(position.sample + place % left);
 }
 
@@ -146,9 +145,9 @@ BatchShape StepPlan::shapeAfter(std::int64_t done) const {
   if (own)
     return {data.entry, batch};
   const DataPosition position = positionAfter(done);
-  return data.order ? data.order->shapeAt(position.epoch, position.sample)
-                    : data.sizes.shapeFor(samplesToTrain(data, restRule) -
-                                          position.sample);
+  return data.order
+             ? data.order->shapeAt(position.epoch, position.sample)
+             : data.sizes.shapeFor(samplesToTrain(data) - position.sample);
 }
 
 std::vector<BatchShape> StepPlan::lastBatches() const {
@@ -170,5 +169,5 @@ std::int64_t StepPlan::leftOut() const {
     return 0;
   return data.order ? data.order->leftOut
                     : std::max<std::int64_t>(
-                          samplesToTrain(data, restRule) - perEpoch * batch, 0);
+                          samplesToTrain(data) - perEpoch * batch, 0);
 }

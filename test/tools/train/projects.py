@@ -82,7 +82,7 @@ def validation():
         *flags, "--validation-split", 0.2, "--predict", "held.npy", run="split"
     )
     assert metric("eval_samples", "split") == [21] * 3
-    assert metric("eval_after_step", "split") == [8, 16, 24]
+    assert metric("eval_after_step", "split") == [9, 18, 27]
     np.testing.assert_allclose(
         metric("lr", "split")[:5], [0, 0.1, 0.2, 0.3, 0.3]
     )

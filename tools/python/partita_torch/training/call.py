@@ -158,7 +158,8 @@ class Call:
         if status.cause != "unseen-shape" or status.step <= self._unseen_after:
             return False
         self._unseen_after = status.step
-        return self._script.data.is_irregular
+        # A stream has no length, and may end with a short batch.
+        return self._script.data.is_irregular or not self._script.data.length()
 
     def _export_again(self, run: Run) -> Export:
         script, preparation = self._script, self._preparation

@@ -130,11 +130,15 @@ class LoaderRows(Samples):
         self._evaluates = evaluates
         self._batch_of = functools.lru_cache(maxsize=4)(self._make_batch)
         self.is_sequential = self._loader.is_sequential
-        # The data of a stored run may lack the key, and have been filled up.
+        # train() reads batches for itself before it has decided this.
         self._may_fill: bool = facts.get("may_fill", "paths" in facts)
         self._rows = self._missing = 0
         self._is_mapping = True
         self._shapes: dict[Any, tuple[int, ...]] = {}
+
+    def count_copies(self) -> None:
+        """Goes on as a run of an earlier release has begun."""
+        self._may_fill = self._facts.get("may_fill", True)
 
     def measure(self) -> dict[str, Any]:
         loader, steps = self._loader, self._steps
