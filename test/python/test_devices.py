@@ -318,7 +318,7 @@ def chosen_for(module, gpus=(89,), **options):
         placement.find_gpus(options)
         x = torch.ones(2, 4, dtype=module.a.weight.dtype)
         torch.export.export(module, (x,), strict=False)
-        chosen, lines = placement.choose(options, False)
+        chosen, lines = placement.choose(options)
     return chosen, "\n".join(lines)
 
 

@@ -235,7 +235,7 @@ def test_boxes_before_the_softmax_are_no_classes(is_head):
         assert "the loss takes" not in lint()
 
 
-def test_a_term_that_drowns_another_gets_a_warning():
+def test_a_term_that_drowns_another_gets_a_note():
     net = Net(x=["N", 4])
     hertz, voiced = net.linear("x", 4, 1), net.Sigmoid(net.linear("x", 4, 1))
     net.save()
@@ -243,7 +243,7 @@ def test_a_term_that_drowns_another_gets_a_warning():
     np.savez("data.npz", x=randn(4, 4), **{hertz: 440 * ones, voiced: ones})
     words = "partita train model.onnx --batch 4 --data data.npz --cache-dir cache"
     words += f" --restart --loss {voiced}=bce --loss {hertz}=mse"
-    expect_text(run(*words.split()), f"warning: the term '{hertz}' is")
+    expect_text(run(*words.split()), f"note: the term '{hertz}' is")
     assert "hardly counts" not in run(*f"{words}:0.5".split())
 
 

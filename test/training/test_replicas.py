@@ -194,7 +194,7 @@ def test_mean_gradient(h: Harness) -> None:
         assert metric("loss") == losses
 
     write_data(labels=labels.sort().values)
-    expect_text(h.start("--steps 1"), "warning", "sorted by label")
+    expect_text(h.start("--steps 1"), "note", "sorted by label")
     assert "sorted" not in train("--steps 1")
 
 

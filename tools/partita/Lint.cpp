@@ -141,7 +141,7 @@ int runLint(const Words &words) {
   if (refusesData)
     fail(trial.messages);
   else if (trial.hasFailed)
-    llvm::errs() << "partita: warning: " << trial.messages << '\n';
+    llvm::errs() << "partita: note: " << trial.messages << '\n';
   else
     llvm::errs() << trial.messages;
   given.printDiagnostics(/*ofErrors=*/true);

@@ -96,7 +96,7 @@ private:
     if (run.isFirst())
       run.metrics->lossTerms(state.step, values);
     if (run.isLoggingRank() && !std::exchange(hasComparedTerms, true))
-      warnOfUnequalTerms(values);
+      noteUnequalTerms(values);
     if (!run.isLoggingRank() || state.step < plan->last)
       return;
     run.progress->finish();
@@ -109,7 +109,7 @@ private:
 
   /// A squared error in hertz or pixels drowns a cross-entropy, whose head then
   /// drifts although the loss falls. A weight shows that the user has chosen.
-  void warnOfUnequalTerms(
+  void noteUnequalTerms(
       const std::vector<std::pair<std::string, double>> &values) const {
     constexpr double kLargeLoss = 100, kLargeRatio = 1000;
     std::map<std::string, double> weights = termWeightsOf(program);
@@ -124,11 +124,10 @@ private:
     if (most < kLargeLoss || most < kLargeRatio * least)
       return;
     run.progress->finish();
-    std::fprintf(stderr,
-                 "warning: the term '%s' is %.3g and '%s' is %.3g, so the "
-                 "second hardly counts and may get worse; give the first a "
-                 "weight such as %.0e, as in --loss TENSOR=KIND:WEIGHT\n",
-                 dominant.c_str(), most, drowned.c_str(), least, least / most);
+    std::printf("note: the term '%s' is %.3g and '%s' is %.3g, so the "
+                "second hardly counts and may get worse; give the first a "
+                "weight such as %.0e, as in --loss TENSOR=KIND:WEIGHT\n",
+                dominant.c_str(), most, drowned.c_str(), least, least / most);
   }
 
   /// Each is called LAYER.load and has a count for each expert.

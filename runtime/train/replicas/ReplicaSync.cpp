@@ -47,7 +47,7 @@ void ReplicaSync::check(const DataSet &data, bool shuffles, bool hasThreads) {
                                "library lacks; use one that has it");
   if (world.rank == 0 && !shuffles && isSortedByLabel(program, data))
     std::fprintf(stderr,
-                 "warning: the samples of %s are sorted by label, and %s "
+                 "note: the samples of %s are sorted by label, and %s "
                  "needs every replica to see all classes; leave out "
                  "--no-shuffle, or shuffle the data\n",
                  data.name.c_str(), method.c_str());

@@ -275,7 +275,7 @@ class Variants:
         cause: str,
     ) -> None:
         """Finds or compiles a program for each turn of the variant."""
-        chosen, lines = placement.choose(given, has_callbacks=False)
+        chosen, lines = placement.choose(given)
         for line in lines if not self.compilations else ():
             self.say(line)
         shared = given | chosen

@@ -168,7 +168,7 @@ class Turn:
                 self._program = None
                 raise InputError(
                     "the step returns a number that this plan cannot compute, as "
-                    "the warning above says; return a tensor with a row for each "
+                    "the remark above says; return a tensor with a row for each "
                     "sample, or a sum or a mean over the samples"
                 )
             self._reads[variable] = program.tensors.get(variable, _NUMBER)

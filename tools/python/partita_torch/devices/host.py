@@ -40,7 +40,7 @@ class Placement:
             self._enter_host()
 
     def choose(
-        self, options: Mapping[str, Any], has_callbacks: bool = False
+        self, options: Mapping[str, Any]
     ) -> tuple[dict[str, Any], list[str]]:
         """Returns further options for the run, and the lines to print.
 
