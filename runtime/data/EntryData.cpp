@@ -247,10 +247,9 @@ partita::openForEntries(const Entries &entries, const DataRequest &request,
   if (hasFolders && parts.size() > 1)
     data.name = "'" + request.path() + "'";
   for (auto part = parts.begin() + 1; part != parts.end(); ++part) {
-    for (auto texts : {&DataSet::notes, &DataSet::warnings})
-      for (const std::string &text : (*part).*texts)
-        if (std::count((data.*texts).begin(), (data.*texts).end(), text) == 0)
-          (data.*texts).push_back(text);
+    for (const std::string &note : part->notes)
+      if (std::count(data.notes.begin(), data.notes.end(), note) == 0)
+        data.notes.push_back(note);
     // Folders of images number their classes by the names that they have.
     if (part->description != data.description)
       throw Error(part->name + " has other classes than the other folders of " +

@@ -94,9 +94,6 @@ struct DataSet {
   std::string name;
   /// What the user should know about how the data is read.
   std::vector<std::string> notes;
-  /// These messages name data that is valid but probably a mistake, such as a
-  /// mask that is divided by 255.
-  std::vector<std::string> warnings;
   /// What a model that is trained on it must keep; see io/TrainingNotes.h.
   std::map<std::string, std::string> description;
 

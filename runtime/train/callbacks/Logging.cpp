@@ -15,7 +15,6 @@
 
 #include <algorithm>
 #include <cstring>
-#include <set>
 
 using namespace partita;
 
@@ -110,11 +109,6 @@ void Logging::greet() const {
   for (const std::string &note : run.job.evaluation.notes)
     if (std::find(notes.begin(), notes.end(), note) == notes.end())
       std::printf("note: %s\n", note.c_str());
-  std::set<std::string> warned;
-  for (const DataSet *data : {&run.job.training, &run.job.evaluation})
-    for (const std::string &warning : data->warnings)
-      if (warned.insert(warning).second)
-        std::fprintf(stderr, "warning: %s\n", warning.c_str());
   if (const auto &resumed = run.job.checkpoints.resumed)
     std::printf("resumed %s after step %lld\n",
                 (resumed->index.isRescue ? "what the sites have saved"
