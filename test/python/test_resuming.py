@@ -173,7 +173,7 @@ def test_a_restart_keeps_the_inputs_of_the_earlier_run(call):
     (second,) = {*(RUN / "inputs").iterdir()} - {first}
     assert (first / "Layers.onnx").exists()
     # This call has other weights than the run knows, and so its own export.
-    with pytest.raises(RuntimeError, match="initial weights are not those"):
+    with pytest.raises(RuntimeError, match=reword("initial weights are not")):
         call(Layers(), epochs=2, run_dir=RUN)
     call(Layers(), epochs=2, run_dir=RUN, resume=RUN / "checkpoints")
     assert first.exists() and not second.exists()

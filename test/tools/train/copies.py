@@ -9,6 +9,7 @@ import contextlib
 import functools
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -145,8 +146,8 @@ def finds_a_newer_checkpoint():
     """Copy 0 has no checkpoint, and the other node has one."""
     with Pods() as pods:
         flags = "--checkpoint", "own-disk", "--steps"
-        for job in pods.copies([1, 0], *flags, 3):
-            job.ends()
+        train(*flags, 3)
+        shutil.move("own-disk", pods.disk(1))
         first, second = pods.copies([0, 1], *flags, 5)
         first.ends(1, "has a checkpoint of step 3")
         second.ends(1)

@@ -253,6 +253,26 @@ def copy_of_diloco_run():
     runs.expect_same_training(RUN, "copy")
 
 
+def continues_on_purpose():
+    """Rank 0 is on another host, and so are the replicas' states."""
+    flags = "--sync", "diloco", "--mix-every", 4, "--search", "off", "--steps"
+    own = "--resume", Path(RUN, "checkpoints").resolve()
+    with Hosts() as hosts:
+        with hosts.job(*flags, 10, hosts=(1, 2)) as job:
+            job.ends()
+        with hosts.job(*flags, 20, "--lr", 0.5, hosts=(1, 2)) as job:
+            assert f"--resume {RUN}/checkpoints" in job.ends(1, "--lr was")
+        with hosts.job(*flags, 20, "--lr", 0.5, *own, hosts=(1, 2)) as job:
+            assert "shared parameters" not in job.ends()
+        for host in 1, 2:
+            shutil.rmtree(hosts.disk(host) / REMOTE)
+        with hosts.job(*flags, 30, hosts=(1, 2)) as job:
+            job.ends(1, "no replica finds its state")
+        with hosts.job(*flags, 30, *own, hosts=(1, 2)) as job:
+            job.ends(0, "from the shared parameters")
+    assert metric("lr") == [0.01] * 10 + [0.5] * 20
+
+
 def mpirun_hangs_once():
     """A healthy host stays, both at the start and after another is lost."""
     with Hosts() as hosts:
