@@ -360,7 +360,7 @@ def test_label_beyond_classes(h):
     for wrong in (7, -1):
         labels[2, 1] = wrong
         write_data(labels=labels)
-        expect_text(h.start(status=1), "3 rows")
+        expect_text(h.start("--drop-last", status=1), "3 rows")
 
 
 @forms(full="cpu-plans cuda-plans")
