@@ -224,7 +224,8 @@ def test_config_resumes_and_notices_another_file():
     said = run(*again, 3)
     assert "resumed" in said and "in the checkpoint and is a" not in said
     write_loss(COSINE.replace("1.0", "100.0"), "job/cosine.onnx")
-    expect_text(run(*again, 4), "--loss FILE was")
+    expect_text(run(*again, 4, status=1), "--loss FILE was")
+    run(*again, 4, "--resume", "model.run/checkpoints")
     shutil.copy("model.run/metrics.jsonl", ".")
     assert [round(x, -2) for x in metric("loss_cosine.onnx")] == [0, 0, 100]
 
