@@ -15,6 +15,7 @@ partita_add_runtime_library(PartitaRuntimeData
   DataOptions.cpp
   Description.cpp
   EntryData.cpp
+  EntryShapes.cpp
   FileNames.cpp
   Geometry.cpp
   ImageData.cpp

@@ -8,12 +8,11 @@
 #include "data/EntryData.h"
 #include "data/LoaderOrder.h"
 
+#include "data/EntryShapes.h"
 #include "data/OpenData.h"
 #include "data/PythonDataset.h"
 #include "data/SampleOrder.h"
 #include "io/File.h"
-#include "io/Settings.h"
-#include "io/ShortBatches.h"
 
 #include <nlohmann/json.hpp>
 
@@ -90,26 +89,6 @@ struct Shape {
 };
 
 } // namespace
-
-bool partita::takesOnlyRest(const Program &entry) {
-  return !settingOf(entry, kRestEntrySetting).empty();
-}
-
-std::size_t partita::countShapes(const Entries &entries) {
-  std::size_t count = 0;
-  for (std::size_t entry = 0; entry < entries.size(); ++entry)
-    count += takesOnlyRest(entries[entry]) ? 0 : 1;
-  return count;
-}
-
-std::vector<std::size_t> partita::selectShapes(const Entries &entries,
-                                               bool forTraining) {
-  std::vector<std::size_t> chosen;
-  for (const std::size_t entry : entries.select(forTraining))
-    if (entry == 0 || !takesOnlyRest(entries[entry]))
-      chosen.push_back(entry);
-  return chosen;
-}
 
 /// Adds the entries that take only the short last batch of a shape.
 static void addRests(const Entries &entries, bool forTraining, Shape &shape) {

@@ -20,13 +20,6 @@ namespace partita {
 
 class SampleServer;
 
-/// True for an entry that takes only the short last batch of another. It is no
-/// shape of its own, so it has no folder, and a DataLoader cannot choose it.
-bool takesOnlyRest(const Program &entry);
-/// These are Entries::size and Entries::select without such entries.
-std::size_t countShapes(const Entries &entries);
-std::vector<std::size_t> selectShapes(const Entries &entries, bool forTraining);
-
 /// Opens the data of `request` for the entries that can take it, whatever
 /// program the request names. Throws `Error`.
 DataSet openForEntries(const Entries &entries, const DataRequest &request,

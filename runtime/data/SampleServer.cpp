@@ -8,7 +8,7 @@
 #include "data/SampleServer.h"
 
 #include "base/HostShare.h"
-#include "data/EntryData.h"
+#include "data/EntryShapes.h"
 #include "data/Labels.h"
 #include "io/ArrayView.h"
 
