@@ -28,7 +28,9 @@ PYTHON_WARNING = re.compile(r"(^|\.)warn$|warnings\.(add|append)$")
 
 def first_words(texts, code):
     """Returns how a message begins, or the names in its code if it has no text."""
-    text = re.sub(rf"{PREFIX}|%[\d.]*[lz]*\w|{{\d.*?}}|\\n", " ", " ".join(texts))
+    text = re.sub(
+        rf"{PREFIX}|%[\d.]*[lz]*\w|{{\d.*?}}|\\n", " ", " ".join(texts)
+    )
     words = re.findall(r"[\w-]*\w", text)
     names = re.findall(r"\w+", re.sub(LITERAL, "", code))
     return " ".join(words[:7]) or f"({' '.join(names[:7])})"

@@ -44,7 +44,11 @@ def step(model, batch):
 
 def train(model, loader, optimizer, scheduler, **others):
     options = dict(
-        step=step, epochs=EPOCHS, run_dir="ddp.run", cache_dir="cache", threads=1
+        step=step,
+        epochs=EPOCHS,
+        run_dir="ddp.run",
+        cache_dir="cache",
+        threads=1,
     )
     return partita_torch.train(
         model,
@@ -107,7 +111,9 @@ def refusals():
         distributed.all_reduce(count := batch[1].sum())
         return step(model, batch) / count
 
-    with pytest.raises(partita_torch.InputError, match="collective.*world size"):
+    with pytest.raises(
+        partita_torch.InputError, match="collective.*world size"
+    ):
         train(*objects(), step=counting)
 
 

@@ -88,7 +88,9 @@ def test_lora_goes_from_the_hub_and_back():
     for file in Path("tuned").glob("*.safetensors"):
         for name, value in load_file(file).items():
             is_trained = "q_proj" in name or "down_proj" in name
-            assert value.dtype == (torch.float32 if is_trained else torch.bfloat16)
+            assert value.dtype == (
+                torch.float32 if is_trained else torch.bfloat16
+            )
     export_result("hf", "tuned", "--trained-type", "original")
     narrow = transformers.AutoModelForCausalLM.from_pretrained("tuned")
     torch.testing.assert_close(
@@ -103,7 +105,9 @@ def test_lora_goes_from_the_hub_and_back():
 
     export_result("torch", "exact.safetensors")
     said = start_from("exact.safetensors", status=1)
-    assert "rounded to the model's bf16" in said and "--frozen-type fp32" in said
+    assert (
+        "rounded to the model's bf16" in said and "--frozen-type fp32" in said
+    )
 
     shutil.move("hub", "elsewhere")
     assert "--copy-weights" in run("partita lint model.onnx", status=1)

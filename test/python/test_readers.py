@@ -163,7 +163,9 @@ def test_a_run_follows_a_reader_with_augmentation() -> None:
     train(module, batches, epochs=3, **options)
     loop(theirs, [(x, -x) for x in rows[:24]], squared_error)
     expect_state(module, theirs)
-    with pytest.raises(InputError, match=r"begins at the same place.*strict=False"):
+    with pytest.raises(
+        InputError, match=r"begins at the same place.*strict=False"
+    ):
         train(module, batches, epochs=1, rehearse=False, **options)
 
 

@@ -213,7 +213,10 @@ def save(array, name):
             save(pictures()[0], "images/b.png"),
             "b.png' has no file of the same name in 'data/labels'",
         ),
-        (save(pictures()[0], "images/b.tif"), "cannot decode 'data/images/b.tif'"),
+        (
+            save(pictures()[0], "images/b.tif"),
+            "cannot decode 'data/images/b.tif'",
+        ),
         (save(pictures()[0], "images/a.jpg"), "could be the same sample"),
         (save(pictures()[0], "labels/a.png"), "has colours, expected a mask"),
         (

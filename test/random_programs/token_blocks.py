@@ -160,7 +160,9 @@ class TokenBlocks(Blocks):
         order = self.normal(STEPS * self.batch, *positions, count).argsort()
         margins = self.input(self.input_name("margins"), order.float())
         if is_balanced:
-            router = self.store("router", self.normal(width, count) / width / 20)
+            router = self.store(
+                "router", self.normal(width, count) / width / 20
+            )
             logits = self.binary("MatMul", x, router)
         else:
             logits = self.scale(self.unary("Tanh", self.dense(x, count)), 0.3)

@@ -105,7 +105,9 @@ class Trial:
         )
         # The user's micro-batches cannot join columns along the batch, and say so.
         net = self.case.network
-        is_left_out = "--micro-batch" in flags and "left out of the eval" in text
+        is_left_out = (
+            "--micro-batch" in flags and "left out of the eval" in text
+        )
         if net.metric_joins_samples and is_left_out:
             net.metric = None
         if self.toolchain:
@@ -142,7 +144,9 @@ class Trial:
         (self.folder / "whole").mkdir(exist_ok=True)
         for file in (self.folder / "data").iterdir():
             array = np.load(file)
-            np.save(self.folder / "whole" / file.name, array[len(array) % rows :])
+            np.save(
+                self.folder / "whole" / file.name, array[len(array) % rows :]
+            )
         return "whole"
 
     def train(self, start):

@@ -411,4 +411,6 @@ def test_lint_tries_the_data():
     said = run(*words.split(), status=1)
     expect_text(said, "but not on this data", "labels' is missing")
     Path("job.yaml").write_text("model: model.onnx\nbatch: 4\ndata: later")
-    expect_text(run("partita", "lint", "--config", "job.yaml"), "note: ", "later")
+    expect_text(
+        run("partita", "lint", "--config", "job.yaml"), "note: ", "later"
+    )

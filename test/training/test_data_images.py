@@ -134,7 +134,9 @@ def class_names(h):
     expect_text(classes("bus", "test", "train"), "3 classes")
     said = classes("extra", "train/a", "train/b", "val/a", status=1)
     expect_text(said, "images in 'extra' would be left out")
-    said = h.start("--data tree/train --eval-data tree --eval --lr 0 --epochs 1")
+    said = h.start(
+        "--data tree/train --eval-data tree --eval --lr 0 --epochs 1"
+    )
     expect_text(said, "has 6 images")
     for twin in ("cafe\u0301", "caf\u00e9.", "\uff43af\u00e9"):
         said = classes("caf\u00e9", twin, status=1)

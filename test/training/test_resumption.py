@@ -207,7 +207,9 @@ def test_a_release_may_read_an_input_differently(h):
     file = newest("run") / "index.json"
     index = json.loads(file.read_text())
     del index["checksum"], index["identity"]["revision"]
-    index["identity"]["data"]["x"] = index["identity"]["settings"]["graph"] = "0"
+    index["identity"]["data"]["x"] = index["identity"]["settings"]["graph"] = (
+        "0"
+    )
     text = json.dumps(index, separators=(",", ":"))
     index["checksum"] = xxhash.xxh3_64_hexdigest(text.encode())
     file.write_text(json.dumps(index))

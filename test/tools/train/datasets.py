@@ -18,7 +18,7 @@ from pathlib import Path
 import numpy
 import runs
 from hosts import Hosts
-from runs import DATA, RUN, checkpoint, metric, train
+from runs import DATA, RUN, checkpoint, train
 
 SAMPLES = """
 import os, socket, time

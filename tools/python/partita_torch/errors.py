@@ -14,7 +14,9 @@ class RehearsalError(InputError):
 class LossyExportError(InputError):
     """The graph would differ from the step in these `faults`."""
 
-    def __init__(self, faults: list[str], way_out: str = "strict=False") -> None:
+    def __init__(
+        self, faults: list[str], way_out: str = "strict=False"
+    ) -> None:
         super().__init__(
             "the graph would not be the step:"
             + "".join(f"\n- {each}" for each in faults)

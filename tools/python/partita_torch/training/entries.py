@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import onnx_ir as ir
-import torch
 
 from ..digests import digest_of
 from ..errors import InputError
+from ..exporting.torch_internals import BatchNorm
 from ..lines import Routine
 from ..workers.fields import squeezed
 from ..workers.seeding import keeping_globals
@@ -197,11 +197,11 @@ def _rests_of_datasets(
 
 def _may_ignore_rows(export: Export) -> bool:
     """True if the program can probably fill up a batch with ignored labels."""
-    norm = torch.nn.modules.batchnorm._BatchNorm
+    layers = export.recipe.root.modules()
     return (
         export.recipe.loss_flag in ("cross_entropy", "causal_lm")
         and _has_free_batch(export.model)
-        and not any(isinstance(x, norm) for x in export.recipe.root.modules())
+        and not any(isinstance(each, BatchNorm) for each in layers)
     )
 
 

@@ -109,7 +109,9 @@ def without_trainer(
 
 def step_of(script: Script) -> Callable[[Any], Any]:
     module = script.module
-    validates = script.evaluates and bool(_overridden(module, ["validation_step"]))
+    validates = script.evaluates and bool(
+        _overridden(module, ["validation_step"])
+    )
     if validates and script.keep_modes and not module.training:
         raise InputError(
             "the run tells training_step from validation_step by the module's "
@@ -124,7 +126,9 @@ def _takes_index(method: Callable[..., Any]) -> bool:
 
 
 def _step(module: Any, progress: Progress, validates: bool, batch: Any) -> Any:
-    results = _validate(module, batch) if validates and not module.training else {}
+    results = (
+        _validate(module, batch) if validates and not module.training else {}
+    )
     if "loss" in results:
         return results
     has_index = _takes_index(module.training_step)
@@ -162,7 +166,9 @@ def _validate(module: Any, batch: Any) -> dict[str, Any]:
             log(name, value)
 
     def explain() -> str:
-        return "validation_step uses the index of its batch, which the run lacks"
+        return (
+            "validation_step uses the index of its batch, which the run lacks"
+        )
 
     index = [Unreadable(explain)] * _takes_index(module.validation_step)
     with mock.patch.dict(vars(module), log=log, log_dict=log_dict):

@@ -252,7 +252,9 @@ class Optimization:
     def check_intervals(self) -> None:
         """Refuses to step a scheduler after each step if its numbers are epochs."""
         for each in self.schedulers:
-            is_open = each.is_assumed and not (each.counts_epochs or each.is_plateau)
+            is_open = each.is_assumed and not (
+                each.counts_epochs or each.is_plateau
+            )
             if is_open and self._is_meant_for_epochs(each.own):
                 raise InputError(
                     f"{each.name} would act after each step, but its numbers fit "
@@ -262,7 +264,11 @@ class Optimization:
 
     def _is_meant_for_epochs(self, scheduler: Any) -> bool:
         # SequentialLR and ChainedScheduler have their numbers in their parts.
-        if any(map(self._is_meant_for_epochs, getattr(scheduler, "_schedulers", ()))):
+        if any(
+            map(
+                self._is_meant_for_epochs, getattr(scheduler, "_schedulers", ())
+            )
+        ):
             return True
         spans = [
             getattr(scheduler, x, 0) for x in ("T_max", "T_0", "step_size")

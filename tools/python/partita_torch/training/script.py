@@ -93,7 +93,9 @@ class Script:
     @property
     def accumulated(self) -> int:
         """Returns over how many batches Accelerate averages. batch= overrides it."""
-        return 1 if self._has_batch or not self.data.batch else self.accumulation
+        return (
+            1 if self._has_batch or not self.data.batch else self.accumulation
+        )
 
     def reopen_data(self) -> Datasets:
         """Returns the data as a callback has left them."""

@@ -101,7 +101,9 @@ def open_server(request: dict[str, Any]) -> Server:
             data = load(file, name, copies, seed)
             entries = _entries_for(request, evaluates)
             datasets.append(_samples_of(data, seed, entries, evaluates))
-            if request["counts_copies"] and isinstance(datasets[-1], LoaderRows):
+            if request["counts_copies"] and isinstance(
+                datasets[-1], LoaderRows
+            ):
                 datasets[-1].count_copies()
             found = probe(datasets[-1])
             found.setdefault("entries", [entries[0].number])

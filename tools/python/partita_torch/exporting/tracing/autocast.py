@@ -116,7 +116,8 @@ def mark_autocast(
     That is the decomposition of `traced`, which still has the regions.
     """
     marks = {
-        node.name: node.meta.get("custom", {}).get(_KEY) for node in source.nodes
+        node.name: node.meta.get("custom", {}).get(_KEY)
+        for node in source.nodes
     }
     has_region = "on" in marks.values() or any(
         node.target is torch.ops.higher_order.wrap_with_autocast
