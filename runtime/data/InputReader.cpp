@@ -60,7 +60,9 @@ bool partita::takesFeatures(const Program &program, const Input &input) {
 }
 
 bool partita::scalesBytes(const Program &program, const Input &input) {
-  return takesFeatures(program, input) && takesPictures(input.tensor);
+  // The images of a chat have the shape of their processor, such as patches.
+  return takesFeatures(program, input) &&
+         (takesPictures(input.tensor) || input.tensor.name == "images");
 }
 
 const std::unique_ptr<SampleSource> *partita::leaderOf(const Program &program,
