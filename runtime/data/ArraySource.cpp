@@ -71,6 +71,7 @@ void ArraySource::open(const ArrayShards &arrays, DataSet &data) {
     for (const std::string &remark : reader.fit(shard))
       if (said.insert(remark).second)
         data.notes.push_back("'" + shard.name + "' " + remark);
+    data.scalesPixels |= shard.isScaled;
     InputReader::checkAlike(shards.front(), shard);
     shard.begin = rows * rowSize;
     rows += shard.view.dims[0];

@@ -144,6 +144,7 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
                             return folder->pathOf(sample);
                           });
       data.pixels = {images.pixels.mean, images.pixels.deviation};
+      data.scalesPixels = isFloating(tensor.type);
       data.fileSources.push_back(data.sources[i].get());
       data.notes.push_back(
           data.name + " has " + std::to_string(data.samples) + " images" +

@@ -77,6 +77,8 @@ struct DataSet {
   bool isOnDisk = false;
   /// The sources give pixels in this format; see Pixels.h.
   PixelFormat pixels;
+  /// True if the bytes of pictures are divided by 255 as they are read.
+  bool scalesPixels = false;
   /// True if a sample's labels may differ between epochs, as with random crops.
   bool labelsVary = false;
   /// This is set if workers make the samples, which are then ordered ahead.

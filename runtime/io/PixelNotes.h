@@ -21,6 +21,9 @@ inline constexpr char kImageOptionsNote[] = "image_options";
 /// This is "pictures" if the run divides only their bytes by 255. A checkpoint
 /// without it is of a release that has divided those of all features.
 inline constexpr char kScaledBytesNote[] = "scaled_bytes";
+/// This setting of a program is present if its graph begins by dividing
+/// pictures by 255, and so expects pixels from 0 to 255.
+inline constexpr char kDividesPixelsSetting[] = "divides-pixels";
 
 } // namespace partita
 

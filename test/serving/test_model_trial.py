@@ -379,6 +379,24 @@ def test_train_compares_before_and_after():
     )
 
 
+def test_pixels_are_not_divided_twice():
+    """A new head cannot be tried, so only the graph shows the mistake."""
+    net = Net(x=["N", 4, 4, 3])
+    planes = net.Transpose("x", perm=[0, 3, 1, 2])
+    net.linear(net.Flatten(net.Mul(planes, np.float32(1 / 255))), 48, 6)
+    net.save()
+    pictures = np.random.randint(256, size=(8, 4, 4, 3), dtype=np.uint8)
+    labels = np.arange(8) % 6
+    write_data(x=pictures, labels=labels)
+    expect_text(tune("", status=1), "divided twice", "--normalize 0..255")
+    tune("--normalize 0..255")
+    logits = serve("model.onnx", dict(x=np.float32(pictures)))
+    first = Path("model.run/metrics.jsonl").read_text().splitlines()[0]
+    right = float(cross_entropy(logits, labels))
+    assert json.loads(first)["loss"] == pytest.approx(right, rel=1e-4)
+    tune("--restart --normalize 0..1 --try-first off")
+
+
 def test_train_stops_before_the_first_step_and_both_ways_out_work():
     pictures, labels = palette_model(FORMATS["--normalize 0..255"])
     write_data(x=pictures, labels=labels)

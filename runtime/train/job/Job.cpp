@@ -14,6 +14,7 @@
 #include "data/FileNames.h"
 #include "data/PythonDataset.h"
 #include "io/PixelNotes.h"
+#include "io/Settings.h"
 #include "io/TrainingNotes.h"
 #include "train/job/HostMemory.h"
 #include "train/job/Identity.h"
@@ -65,6 +66,14 @@ void Job::openInputs(const std::string &serverName,
                                /*trains=*/true, /*withLabels=*/true,
                                /*predicts=*/false},
                               server);
+    // A run that has begun so goes on.
+    if (training.scalesPixels && training.pixels.mean.empty() &&
+        !checkpoints.resumed &&
+        !settingOf(program, kDividesPixelsSetting).empty())
+      throw Error("the model divides its pixels by 255, and those of " +
+                  training.name +
+                  " would be divided twice; pass --normalize 0..255, or "
+                  "--normalize 0..1 if that is meant");
   }
   if (options.evaluates() || !options.predict.empty()) {
     // The best step is told by the subset val of --data, if it has one.

@@ -20,6 +20,7 @@
 #include "dialects/NN/Import/Files/HubSource.h"
 #include "dialects/NN/Import/Restoration/TorchMetadata.h"
 #include "runtime/io/Json.h"
+#include "runtime/io/PixelNotes.h"
 #include "runtime/io/TrainingNotes.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
@@ -153,7 +154,31 @@ static void recordPretrained(const onnx::ModelProto &model, ModuleOp module) {
   module->setAttr(kHeadParametersAttr, builder.getArrayAttr(names));
 }
 
+/// True if all that reads `pixels` divides them by 255, as Keras's Rescaling
+/// does, at most after a change of their layout.
+static bool isDividedBy255(mlir::Value pixels) {
+  return !pixels.use_empty() &&
+         all_of(pixels.getUses(), [](mlir::OpOperand &use) {
+           mlir::Operation *op = use.getOwner();
+           if (isa<TransposeOp, ReshapeOp>(op))
+             return isDividedBy255(op->getResult(0));
+           const bool divides = isa<DivOp>(op) && use.getOperandNumber() == 0;
+           if (!divides && !isa<MulOp>(op))
+             return false;
+           const double other =
+               splatValue(op->getOperand(1 - use.getOperandNumber()))
+                   .value_or(0);
+           constexpr double kLevels = 255, kTolerance = 1e-3;
+           return std::abs((divides ? other / kLevels : other * kLevels) - 1) <
+                  kTolerance;
+         });
+}
+
 void Importer::recordSettings() {
+  if (any_of(function.getArguments(), [](mlir::Value input) {
+        return shapeOf(input).size() == 4 && isDividedBy255(input);
+      }))
+    addSetting(*module, kDividesPixelsSetting, "yes");
   recordPretrained(file.getModel(), *module);
   report.task = metadataOf(file.getModel(), "partita.task");
   report.readsHubWeights = !metadataOf(file.getModel(), kHubWeightsKey).empty();
