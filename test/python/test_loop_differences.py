@@ -69,6 +69,12 @@ def test_a_layer_that_was_put_into_eval_mode_is_not_woken():
     assert not module.a.training and not os.listdir()
 
 
+def test_the_frozen_backbone_of_a_linear_probe_is_not_woken():
+    module = Layers(a=normed().requires_grad_(False), b=nn.Linear(4, 4)).eval()
+    with pytest.raises(InputError, match=r"'a\.1' is in eval.*keep_modes"):
+        train(module, pairs(), "mse")
+
+
 def test_modes_that_show_no_choice_are_accepted():
     config = tiny_config(attention_dropout=0.1)
     loaded = transformers.AutoModel.from_config(config).eval()

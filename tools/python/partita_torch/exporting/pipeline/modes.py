@@ -58,17 +58,33 @@ def _depends_on_mode(layer: nn.Module) -> bool:
     return any(rates) if rates else is_users(code.co_filename)
 
 
+def _is_frozen_norm(layer: nn.Module) -> bool:
+    return (
+        isinstance(layer, BatchNorm)
+        and bool(layer.track_running_stats and layer.affine)
+        and not layer.weight.requires_grad
+    )
+
+
 def _chosen_for_eval_mode(model: nn.Module) -> dict[nn.Module, str]:
     """Returns the layers, with their names, that a script has singled out.
 
-    A whole model in eval mode shows no such choice. Nor does a part that
-    `from_pretrained` has left so, unless the script has also frozen it. Under
-    PEFT, it is the library that freezes.
+    A whole model in eval mode shows such a choice only for the batch norms that
+    the script has frozen, as under a linear probe. A part that `from_pretrained`
+    has left so shows none, unless the script has also frozen it. Under PEFT, it
+    is the library that freezes.
     """
-    if not model.training:
-        return {}
     idle = {x: name for name, x in model.named_modules() if not x.training}
     has_peft = any(hasattr(each, "peft_config") for each in model.modules())
+    if not model.training:
+        trains = not has_peft and any(
+            x.requires_grad for x in model.parameters()
+        )
+        return {
+            layer: name
+            for layer, name in idle.items()
+            if trains and _is_frozen_norm(layer)
+        }
     as_loaded = {
         layer
         for part in idle
@@ -93,8 +109,8 @@ def enter_training(module: nn.Module, inner: nn.Module | None = None) -> None:
     module.train()
     if woken := [name for each, name in chosen.items() if each.training]:
         raise InputError(
-            f"'{woken[0]}' is in eval mode and the module is not, and train() "
-            "would change what it computes. Pass keep_modes=True to keep all "
+            f"'{woken[0]}' is in eval mode, and train() would change what it "
+            "computes. Pass keep_modes=True to keep all "
             "modes as they are, or call module.train() first to train it too"
         )
 
