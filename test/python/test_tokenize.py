@@ -349,3 +349,21 @@ def test_masked_language_model():
         "vocab_size": len(WORDS),
     }
     assert labelled([0]) == 0 and not Path("data/masking.json").exists()
+
+
+def test_a_stray_quote_does_not_join_rows(capsys):
+    rows = 'text\tlabel\n"a\t0\nb\t1\nc"\t0\nd\t1\n'
+    assert tokenize("f.tsv", rows, *LABELS) == 1
+    assert "f.tsv:2: a quote opens a field" in capsys.readouterr().err
+    assert (
+        tokenize("f.tsv", 'text\tlabel\n"a\nb"\t0\nc\t1\n', *LABELS, length=8)
+        == 0
+    )
+    assert written("labels") == [0, 1]
+
+
+def test_the_second_text_of_a_pair_is_not_dropped(capsys):
+    rows = [dict(text="a", Text_Pair="b", label=i) for i in range(2)]
+    assert tokenize("f.jsonl", rows, *LABELS) == 1
+    assert "f.jsonl:1: the second text of 2 pair(s)" in capsys.readouterr().err
+    assert tokenize("f.jsonl", rows, *LABELS, "--no-strict") == 0

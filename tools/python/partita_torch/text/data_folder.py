@@ -34,6 +34,7 @@ from .records import (
     Preference,
     Record,
     expected_columns,
+    fold_name,
     fitting_layouts,
 )
 from .rows import ArrayFile, Row, joined_rows, separate_rows
@@ -42,6 +43,8 @@ from .text_files import read_text
 from .tokenization import fingerprint, special_ids
 
 MASK_PROBABILITY = 0.15
+# Tokenizers, GLUE and NLI data call the second text of a pair so.
+_SECOND_TEXTS = ("text_pair", "text2", "sentence2", "question2", "hypothesis")
 # Records per call of the tokenizer, whose results are large Python objects.
 _CHUNK = 256
 _MAX_NAMED_COLUMNS = 50
@@ -474,6 +477,13 @@ def _encode(
             for column in record.unused_columns():
                 if len(unused) < _MAX_NAMED_COLUMNS:
                     unused.setdefault(column, record.where)
+                if fold_name(column) in _SECOND_TEXTS:
+                    encoding.faults.add(
+                        record.where,
+                        f"the second text of {{count}} pair(s), in the column "
+                        f"{column!a}, would not be read; join both texts in "
+                        "one column",
+                    )
             yield record.where, sample
     for where, columns in itertools.groupby(unused, unused.get):
         names = [column[:40] for column in columns]

@@ -104,6 +104,11 @@ def read_json(path: Path, encoding: str | None) -> Iterator[Record]:
         yield Record(where, row)
 
 
+def _holds_rows(field: str, columns: int) -> bool:
+    """True if a field has a row's tabs for each of its line breaks."""
+    return 0 < field.count("\n") * (columns - 1) == field.count("\t")
+
+
 def read_csv(
     path: Path, encoding: str | None, layouts: Sequence[Layout]
 ) -> Iterator[Record]:
@@ -130,6 +135,12 @@ def read_csv(
             ) from None
         if row is None:
             return
+        if delimiter == "\t" and any(_holds_rows(x, len(names)) for x in row):
+            raise InputError(
+                f"{where}: a quote opens a field that takes in the next rows; "
+                "put each text that begins with a quote in quotes, and double "
+                "those inside it"
+            )
         cells = [fold_name(cell) for cell in row]
         # Files joined by cat repeat their header.
         if not any(cells) or (cells == names and len(names) > 1):
