@@ -13,6 +13,8 @@ import pytest
 import test_guard
 import torch
 from partita_torch import InputError, export
+from partita_torch.rehearsal.outcome import Key, Outcome
+from partita_torch.rehearsal.procedure import unexplained
 from steps import Layers, expect_state, pairs, slope, train
 from torch import nn
 from torch.compiler import is_exporting
@@ -192,3 +194,27 @@ def test_a_step_beyond_the_budget_is_skipped(capsys):
     assert (
         "skipped, because a step would take one core" in capsys.readouterr().out
     )
+
+
+def test_adam_may_turn_where_the_gradient_is_only_rounding():
+    def after_adam(gradient, turned=()):
+        weight = nn.Parameter(torch.zeros(4))
+        weight.grad = torch.tensor(gradient)
+        torch.optim.Adam([weight], 1e-3).step()
+        weight.data[list(turned)] *= -1
+        moments = {("w", "exp_avg"): 0.1 * weight.grad}
+        return Outcome(
+            [1], {"w": weight.grad}, {"w": weight.data}, 1e-3, moments
+        )
+
+    def errors(found):
+        return [
+            *unexplained(found, right, {"w": torch.zeros(4)}, lambda *_: right)
+        ]
+
+    right = after_adam([1, -2, 3, 1e-6])
+    assert not errors(after_adam([1, -2, 3, -1e-6]))
+    assert errors(after_adam([1, -2, 3, -1e-6], turned=[0])) == [
+        Key("change", "w")
+    ]
+    assert Key("change", "w") in errors(after_adam([1, -2, -3, 1e-6]))

@@ -79,6 +79,22 @@ def distances(
         yield Key(f"optimizer's {kind}", name), _distance(*ends)
 
 
+def distance_where_decided(found: Outcome, right: Outcome, name: str) -> float:
+    """Compares a weight, without the elements whose gradient is only rounding.
+
+    Adam's first step has the gradient's sign and a fixed length. So an element
+    whose gradient is 1e-7 in one program and -1e-7 in the other ends two steps
+    apart, although the gradients agree. A large model always has a few.
+    """
+    ours, theirs = (
+        as_real(x.gradients[name]).flatten() for x in (found, right)
+    )
+    is_decided = theirs.abs() >= 2 * (ours - theirs).abs()
+    return _distance(
+        *(as_real(x.state[name]).flatten()[is_decided] for x in (found, right))
+    )
+
+
 def sizes_of(outcome: Outcome, start: Tensors) -> dict[Key, float]:
     return dict(distances(outcome, Outcome([0] * len(outcome.losses)), start))
 

@@ -29,6 +29,7 @@ from .outcome import (
     Outcome,
     SkippedError,
     Tensors,
+    distance_where_decided,
     distances,
     tolerances,
 )
@@ -174,6 +175,14 @@ def unexplained(
         for key, error in distances(found, right, start)
         if not error <= allowed.setdefault(key, 0)
     }
+    both = [x for each in (found, right) for x in (each.gradients, each.state)]
+    for key in [x for x in errors if x.kind == "change" and right.moments]:
+        if (
+            Key("gradient", key.name) not in errors
+            and all(key.name in each for each in both)
+            and distance_where_decided(found, right, key.name) <= allowed[key]
+        ):
+            del errors[key]
     # A step that does not repeat itself would excuse any error.
     if errors:
         again = reference(right.rate).losses
