@@ -223,7 +223,7 @@ def train(model, flags, toolchain):
     data = ["--data", "data", "--no-shuffle", "--epochs", str(STEPS)]
     run(["./train", *data, "--metrics", "metrics", "--save", "after"])
     rows = map(json.loads, Path("metrics").read_text().splitlines())
-    after, _ = state_dict("model.onnx", "after")
+    after = state_dict("model.onnx", "after")
     updates = {
         key: after[key] - value.detach().numpy()
         for key, value in model.named_parameters()

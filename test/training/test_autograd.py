@@ -201,5 +201,5 @@ def test_buffer_updates(h):
     partita_torch.export(module, torch.randn(2, 4), "model.onnx")
     run("partita", "lint", "model.onnx", "--batch", 2, "--strict")
     torch.onnx.export(module, torch.randn(2, 4), "model.onnx", optimize=False)
-    said = run("partita", "lint", "model.onnx", "--batch", 2)
+    said = run("partita", "lint", "model.onnx", "--batch", 2, status=1)
     expect_text(said, "updates of buffers", "('count')")

@@ -199,7 +199,7 @@ def test_mishaps(h):
 FULL_FOR_A_WHILE = """
 mount -t tmpfs -o size=16m tmpfs disk
 ./train --data data --threads 1 --steps 100000000 --metrics disk/metrics.jsonl \\
-  --tensorboard disk/events --save saved > log 2>&1 &
+  --drop-last --tensorboard disk/events --save saved > log 2>&1 &
 while kill -0 $! && ! [ -s disk/metrics.jsonl ]; do sleep 0.01; done
 cat /dev/zero > disk/junk
 while kill -0 $! && [ $(grep -c 'cannot write' log) -lt 2 ]; do sleep 0.01; done

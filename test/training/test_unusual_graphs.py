@@ -191,7 +191,7 @@ def test_several_means(h):
     valid = (normal(5, 6) > 0).float()
     inputs = {"x": normal(5, 6), "words": words, "kinds": kinds, "valid": valid}
     plans = h.plans(
-        "--pipeline 2 --ranks 3",
+        "--pipeline 2 --ranks 3 --micro-batch 2",
         "--micro-batch 3",
         "--grid data=2 --split *=batch:data=5/3 --micro-batch 2",
         "--ranks 3 --zero 3 --micro-batch 1 --offload weights,frozen",
