@@ -179,9 +179,14 @@ def test_batches_are_joined_only_for_a_sum_or_a_mean(accumulating, unlaunched):
 
 
 def test_gossip_leaves_no_batch_out_unasked():
-    options = OF_LOADER | dict(batch=8, ranks=2, sync="gossip")
-    with pytest.raises(InputError, match=r"last 1 batch.*max_shapes=1"):
-        train(Layers(), DataLoader(pairs(), 4), "mse", **options)
+    module, data = Layers(), pairs(12)
+    expected = [
+        (module(x) - y).square().mean().item() for x, y in DataLoader(data, 8)
+    ]
+    options = OF_LOADER | dict(batch=8, ranks=2, sync="gossip", lr=0, epochs=1)
+    result = train(module, DataLoader(data, 4), "mse", **options)
+    losses = [each["loss"] for each in result["history"] if "loss" in each]
+    assert losses == pytest.approx(expected, rel=1e-4)
 
 
 def test_products_outside_of_autocast_stay_in_fp32(unlaunched, monkeypatch):
