@@ -29,8 +29,9 @@ namespace {
 
 constexpr std::int64_t kMostPixels = std::int64_t(1) << 28;
 
-/// What a decoder gives: only the size, RGB or CMYK, or the stored numbers. A
-/// channel of 16 bits counts as two, of which the first is the high byte.
+/// A decoder returns only a picture's size, its colours as RGB or CMYK, or the
+/// numbers that the file stores. A channel of 16 bits counts as two, of which
+/// the first is the high byte.
 enum class Decoding { size, colours, numbers };
 
 void allocate(Image &image, std::int64_t height, std::int64_t width,

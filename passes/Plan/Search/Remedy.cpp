@@ -29,7 +29,7 @@ enum Freedom : unsigned {
   kAllFreedoms = 15
 };
 
-/// What the advice of --micro-batch must add if that changes a result.
+/// Advice to use --micro-batch ends with this text if that changes a result.
 constexpr const char *kPerMicroBatch =
     " (batch norm, a balancing loss or a metric across samples is then taken "
     "per micro-batch)";

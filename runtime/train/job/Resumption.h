@@ -19,10 +19,10 @@ namespace partita {
 struct Resumption {
   /// The ways in which the run now differs from the checkpoint's.
   std::vector<std::string> notes;
-  /// Those of them that make it another run. Its length, its hosts and its plan
-  /// do not.
+  /// These differences make it another run than the checkpoint's. Another
+  /// length, other hosts or another plan do not.
   std::vector<std::string> changes;
-  /// Those that only change rounding, and that other devices may bring about.
+  /// These differences change only the rounding, as other devices may do.
   std::vector<std::string> roundings;
   /// False if the checkpoint's best evaluation is no measure for this run.
   bool keepsBest = true;
