@@ -193,6 +193,21 @@ def test_forms_of_a_chat_give_the_same_tokens(form):
         ]
 
 
+def test_a_file_may_mix_the_names_of_chats():
+    other = {"conversations": sharegpt(("human", "Sure?"), ("gpt", "Yes."))}
+    rows = [other, {"messages": [ASK, HIGH]}, other]
+    sure = "<user>Sure?</s><assistant>⟦Yes.</s>⟧"
+    for file in in_all_formats(rows):
+        assert not re.search("note|warning", tokenize(file))
+        assert written() == [
+            sure,
+            "<user>Tide?</s><assistant>⟦High.</s>⟧",
+            sure,
+        ]
+    said = tokenize([other, {"dialog": [ASK, HIGH]}], status=1)
+    assert "rows.jsonl:2" in said and "has the columns ['dialog']" in said
+
+
 @pytest.mark.parametrize("form", WITH_CALLS)
 def test_forms_of_tool_calls_give_the_same_tokens(form):
     for file in in_all_formats([WITH_CALLS[form]]):

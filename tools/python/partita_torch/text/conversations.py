@@ -79,6 +79,7 @@ def read_conversation(
 
     `template_for` is told whether the chat has tools.
     """
+    layout = record.own_layout(layout)
     variables = {**defaults, **_variables(record, layout)}
     template = template_for(bool(variables.get("tools")))
     if "documents" in template.source and _lists_objects(record, "documents"):

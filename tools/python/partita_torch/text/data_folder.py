@@ -28,6 +28,7 @@ from .packed_rows import PADDING, packed_rows, require_packable
 from .preferences import PAIRS, Preferences, sides_of
 from .preview import spell_sample
 from .records import (
+    CHAT_COLUMNS,
     Instruction,
     Layout,
     Pair,
@@ -48,7 +49,6 @@ _SECOND_TEXTS = ("text_pair", "text2", "sentence2", "question2", "hypothesis")
 # Records per call of the tokenizer, whose results are large Python objects.
 _CHUNK = 256
 _MAX_NAMED_COLUMNS = 50
-_CHATS = ("messages", "conversations", "conversation")
 _PAIRS = (Pair(("prompt", "completion")), Pair(("source", "target")))
 _INSTRUCTIONS = [
     Instruction(("instruction", a)) for a in ("output", "response")
@@ -290,7 +290,7 @@ def _layouts(request: Request) -> list[Layout]:
         return [(text,)]
     return [
         ("text",),
-        *((each,) for each in _CHATS),
+        *((each,) for each in CHAT_COLUMNS),
         *_PAIRS,
         *itertools.product(_WORDS, _TAGS),
         *_INSTRUCTIONS,
@@ -341,7 +341,7 @@ def _kind_of(
     if item is not None and first.holds_messages(column):
         return "chats"
     if not request.text_column and column != "text":
-        return "chats" if column in _CHATS else "words"
+        return "chats" if column in CHAT_COLUMNS else "words"
     has_tags = len(layout) > 1 and first.first_item(layout[1]) is not None
     is_words = isinstance(item, str) and (has_tags or not is_string)
     return "words" if is_words else "texts"

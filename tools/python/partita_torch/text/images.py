@@ -21,7 +21,7 @@ def is_image_part(part: Any) -> bool:
 
 
 def _parts(record: Record, layout: Layout) -> Iterator[Any]:
-    for column in filter(record.holds_messages, layout):
+    for column in filter(record.holds_messages, record.own_layout(layout)):
         for message in record.items(column):
             if isinstance(
                 content := member(parse_json(message), "content"), list

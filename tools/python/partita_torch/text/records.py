@@ -16,6 +16,7 @@ from ..errors import InputError
 # The columns that one kind of sample needs, such as ("prompt", "completion").
 Layout = tuple[str, ...]
 
+CHAT_COLUMNS = "messages", "conversations", "conversation"
 IMAGE_COLUMNS = "images", "image"
 # These columns add to a chat or an instruction if a row has them.
 OPTIONAL_COLUMNS = (
@@ -70,6 +71,12 @@ class Record:
         value = member(self.fields, column)
         # A table holds an empty list as text.
         return not is_blank(value) and value not in ("[]", "{}", "null")
+
+    def own_layout(self, layout: Layout) -> Layout:
+        """Merged data sets have each chat under one of several names."""
+        if len(layout) > 1 or layout[0] not in CHAT_COLUMNS:
+            return layout
+        return (next(filter(self.has, (*layout, *CHAT_COLUMNS)), layout[0]),)
 
     def unused_columns(self) -> Iterator[str]:
         """Yields the columns that hold something that nobody has asked for."""
@@ -126,7 +133,8 @@ class Record:
         if not isinstance(items, list) or not items:
             raise InputError(
                 f"{self.where}: expected a JSON list with elements under "
-                f"'{column}', found {value!r:.60}"
+                f"'{column}', found {value!r:.60}; the row has the columns "
+                f"{list(self.fields)[:20]}; correct it, or remove it"
             )
         return items
 
