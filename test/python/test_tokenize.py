@@ -184,7 +184,11 @@ def test_classes_and_stale_labels():
         ("f.csv", "text,label\n", "no samples"),
         ("f.csv", "sentence,label\na,1", "no header"),
         ("f.csv", "label,text\n1,a\n0,a, b", "f.csv:3: 3 fields"),
-        ("f.csv", 'label,text\n1,"a\n0,b', "f.csv:2: unexpected end"),
+        (
+            "f.csv",
+            'label,text\n1,"a\n0,b',
+            "f.csv:2: a quote opens a field, and none closes it",
+        ),
         ("f.csv", "text,label\na,", "f.csv:2: 'label' is empty"),
         ("f.csv", "text,label\na,0.5", "no class index"),
         ("f.csv", "text,label\na,0\nb,NA", "f.csv:3: label 'NA'"),
@@ -349,6 +353,22 @@ def test_masked_language_model():
         "vocab_size": len(WORDS),
     }
     assert labelled([0]) == 0 and not Path("data/masking.json").exists()
+
+
+def test_a_tsv_file_needs_no_quoting():
+    rows = 'text\tlabel\n"a"\t0\n"a" b\t1\n\n"b\t0\n'
+    assert tokenize("f.tsv", rows, *LABELS, length=4) == 0
+    # The tokenizer lacks the quote, which so becomes 5.
+    assert written("input_ids") == [[5, 1, 5, 0], [5, 1, 5, 2], [5, 2, 0, 0]]
+    assert written("labels") == [0, 1, 0]
+
+
+@pytest.mark.parametrize("quoted", ['"a ""b"""', '"a\tb"'])
+def test_a_wrong_quote_among_right_ones_is_refused(quoted, capsys):
+    rows = f'text\tlabel\n{quoted}\t0\n"a" b\t1\n'
+    assert tokenize("f.tsv", rows, *LABELS) == 1
+    said = capsys.readouterr().err
+    assert "f.tsv:3: a quote opens a field" in said and "double those" in said
 
 
 def test_a_stray_quote_does_not_join_rows(capsys):

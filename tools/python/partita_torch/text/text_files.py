@@ -47,6 +47,12 @@ codecs.register_error(_AS_NUL, lambda error: ("\0", error.end))
 _WRAPPER = re.compile(
     r'\s*\{[^\[{]*"(data|examples|items|records|rows)"\s*:\s*\[\s*\{'
 )
+# Only a writer that quotes fields makes such a one.
+_ESCAPED = re.compile(r'"[^"]*(?:""[^"]*)+"')
+_QUOTE_ADVICE = (
+    "put each text that begins with a quote in quotes, and double those inside "
+    'it, as in """Yes"", she said"'
+)
 _JSON_ADVICE = "expected one JSON object a line, or an array of objects"
 
 
@@ -109,6 +115,30 @@ def _holds_rows(field: str, columns: int) -> bool:
     return 0 < field.count("\n") * (columns - 1) == field.count("\t")
 
 
+def _has_no_quoting(
+    rows: Callable[[], Iterator[str]], columns: int, skips: bool
+) -> bool:
+    """True if the quotes between tabs can only be a part of the texts.
+
+    Many TSV files are written so. Their quotes break the rules of CSV, and
+    each of their lines is a whole row.
+    """
+
+    def is_plain_row(line: str) -> bool:
+        fields = line.removesuffix("\n").split("\t")
+        is_escaped = any(map(_ESCAPED.fullmatch, fields))
+        return len(fields) == columns and not is_escaped
+
+    try:
+        for _ in csv.reader(
+            rows(), delimiter="\t", skipinitialspace=skips, strict=True
+        ):
+            pass
+    except csv.Error:
+        return all(map(is_plain_row, filter(str.strip, rows())))
+    return False
+
+
 def read_csv(
     path: Path, encoding: str | None, layouts: Sequence[Layout]
 ) -> Iterator[Record]:
@@ -121,25 +151,41 @@ def read_csv(
     ]
     # A completion may begin with a space, unless the header shows it is padding.
     skips = not isinstance(layout, Pair) or f"{delimiter} " in line
+
+    def read_again() -> Iterator[str]:
+        again = _lines(path, _pieces(path, encoding))
+        return itertools.islice(again, header, None)
+
+    # A pipe can be read only once.
+    is_plain = (
+        delimiter == "\t"
+        and len(names) > 1
+        and path.is_file()
+        and _has_no_quoting(read_again, len(names), skips)
+    )
     rows = csv.reader(
-        lines, delimiter=delimiter, skipinitialspace=skips, strict=True
+        lines,
+        delimiter=delimiter,
+        skipinitialspace=skips,
+        strict=True,
+        quoting=csv.QUOTE_NONE if is_plain else csv.QUOTE_MINIMAL,
     )
     while True:
         where = f"{path}:{header + rows.line_num + 1}"
         try:
             row = next(rows, None)
-        except csv.Error as error:
+        except csv.Error:
             raise InputError(
-                f"{where}: {error}; close the quoted field and double the "
-                "quotes inside it"
+                f"{where}: a quote opens a field, and none closes it at a "
+                f"field's end (read up to line {header + rows.line_num}); "
+                f"{_QUOTE_ADVICE}"
             ) from None
         if row is None:
             return
         if delimiter == "\t" and any(_holds_rows(x, len(names)) for x in row):
             raise InputError(
                 f"{where}: a quote opens a field that takes in the next rows; "
-                "put each text that begins with a quote in quotes, and double "
-                "those inside it"
+                f"{_QUOTE_ADVICE}"
             )
         cells = [fold_name(cell) for cell in row]
         # Files joined by cat repeat their header.
