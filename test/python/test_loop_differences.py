@@ -178,6 +178,43 @@ def test_batches_are_joined_only_for_a_sum_or_a_mean(accumulating, unlaunched):
         train(Layers(a=normed()), loader, "mse", **OF_LOADER)
 
 
+def overlap(y, target, *dims):
+    p, mask = y.sigmoid(), target > 0
+    return 1 - 2 * (p * mask).sum(*dims) / (p + mask).sum(*dims)
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [
+        overlap,
+        lambda y, t: F.mse_loss(y, t) + 0.1 * overlap(y, t, 0).mean(),
+        lambda y, t: F.mse_loss(y, t).sqrt(),
+        lambda y, t: (y - y.mean(0) - t).square().mean(),
+        lambda y, t: (y - t).abs().max(),
+    ],
+)
+def test_a_function_of_sums_is_not_joined(accumulating, unlaunched, loss):
+    loader = DataLoader(pairs(16), 4)
+    with pytest.raises(InputError, match=r"neither a mean nor a sum.*batch="):
+        train(Layers(), loader, loss, **OF_LOADER)
+
+
+def test_means_with_several_counts_are_joined(accumulating, unlaunched):
+    def step(m, batch):
+        y, target = m(batch[0]), batch[1]
+        counted = target > 0
+        masked = ((y - 1).square() * counted).sum() / counted.sum()
+        hits = (y * target > 0).sum().clamp(min=1)
+        loss = (-m.weight).exp() * masked + y.abs().sum() / hits
+        return loss + overlap(y, target, 1).mean() + m.b.weight.norm()
+
+    module = Layers(a=normed(), weight=nn.Parameter(torch.tensor(0.5)))
+    options = OF_LOADER | dict(step=step, batch_norm="global")
+    assert (
+        accepted(module, DataLoader(pairs(16), 4), **options).recipe.parts == 1
+    )
+
+
 def test_gossip_leaves_no_batch_out_unasked():
     module, data = Layers(), pairs(12)
     expected = [

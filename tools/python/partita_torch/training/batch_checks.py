@@ -2,6 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Shows that the batches of a run give the losses of the DataLoader's own."""
 
+import contextlib
 import functools
 import math
 from collections.abc import Callable, Sequence
@@ -29,9 +30,12 @@ from .batches import fields_in, spell
 from .data_loaders import DataLoaders
 from .datasets import Example, Paths
 from .export import Export
+from .pooling import nonlinear_part
 from .rehearsals import OVERRIDE, own_batch, own_loop, traced_step
 
 _TOLERANCE, _IN_16_BITS = 2e-5, 1e-2
+# The order of a sum in fp32 explains no greater difference than this.
+_ROUNDING = 5e-7
 # A step takes so few rows unless it needs all, which keeps any model affordable.
 _ROWS = 2
 # A weight with no greater element is taken to start at zero.
@@ -111,6 +115,23 @@ class _Losses:
         step = traced_step(self._export)
         return self._compute(step, self._with_labels(fields), is_training)
 
+    def pools_samples(self, fields: Tensors) -> bool:
+        """True if the loss is seen not to be linear in its sums over samples."""
+        step, once = traced_step(self._export), self._with_labels(fields)
+        twice = self._with_labels({k: torch.cat([x, x]) for k, x in fields.items()})
+        sizes = []
+
+        def loss_of(batch: Tensors) -> torch.Tensor:
+            with fixed_draws(are_constant=True):
+                loss = step.loss_of(self._loss, batch)
+            sizes.append(abs(float(loss.detach())))
+            return loss
+
+        with step.on_copies(self._shared), torch.enable_grad():
+            self._leave_zero()
+            part = nonlinear_part(lambda: loss_of(once), lambda: loss_of(twice))
+        return part > self.tolerance * max(sizes)
+
     def differ(self, a: float, b: float) -> bool:
         return not math.isclose(a, b, rel_tol=self.tolerance, abs_tol=1e-7)
 
@@ -188,11 +209,13 @@ def check_joining(export: Export) -> bool:
     these batches as one. Where that changes the loss, a batch that is joined with
     itself tells why. A mean stays as it is, and then gives all its terms equal
     weight. A sum doubles. Any other loss, such as a contrastive one, is refused.
+    So is a function of sums, such as Dice, although it stays as it is too.
     """
     data, paths, script = export.data, export.recipe.paths, export.script
     if not data.batch or script.replicas * script.accumulated == 1:
         return False
     losses = _Losses(export)
+    measured: list[Example] = []
 
     def joined(*batches: Example) -> float:
         names = batches[0].padded
@@ -201,23 +224,31 @@ def check_joining(export: Export) -> bool:
     def measure(rows: int) -> Sequence[float]:
         a, b = data.examples(paths, 2, rows)
         once = losses.own(a)
+        measured[:] = a, b
         return (once + losses.own(b)) / 2, joined(a, b), once, joined(a, a)
 
     try:
         apart, together, once, twice = _on_few_rows(measure, data.batch)
     except SkippedError:
         return False
-    if not losses.differ(apart, together):
+    # Similar batches give nearly one loss, however their samples meet in it.
+    is_pooled = False
+    if not math.isclose(apart, together, rel_tol=_ROUNDING):
+        # An operator may lack a second derivative, which is no evidence.
+        with contextlib.suppress(RuntimeError):
+            is_pooled = any(losses.pools_samples(x.padded) for x in measured)
+    if not (is_pooled or losses.differ(apart, together)):
         return False
     # Batch norm would blur a comparison of the two different batches.
     is_own = export.recipe.loss_flag.startswith("output:")
     is_sum = is_own and not losses.differ(2 * once, twice)
-    if losses.differ(once, twice) and not is_sum:
+    if is_pooled or (losses.differ(once, twice) and not is_sum):
         script.refuse(
             "the loop averages the losses of several batches, but a step takes "
-            f"them together, which gives {together:.6g} for {apart:.6g}. The loss "
-            "is neither a mean nor a sum over samples; make it one, or give the "
-            "whole Dataset and batch= if all its samples should meet in the loss"
+            f"them together, which gives {together:.7g} for {apart:.7g}. The loss "
+            "is neither a mean nor a sum over samples; make it one, as by a Dice "
+            "for each sample, or give the whole Dataset and batch= if all its "
+            "samples should meet in the loss"
         )
     is_settled = {"batch_norm", "micro_batch"} & script.options.keys()
     has_norms = count_used_norms(export.model.graph)
