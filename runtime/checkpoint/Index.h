@@ -130,6 +130,9 @@ struct RunIdentity {
   Texts data;
   /// Begins the digest of large samples, of which released programs read all.
   static constexpr const char *kOfCentres = "centres:";
+  /// Precedes an input's name in a further key of `data`. That lists digests
+  /// of blocks of a Dataset's samples, with commas; an empty one is unknown.
+  static constexpr const char *kBlocksOf = "blocks:";
   /// A digest of the data and the metric with which `bestValue` was measured.
   std::string evaluation;
   /// A release raises this if it exports models, prepares data or records

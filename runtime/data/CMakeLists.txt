@@ -48,8 +48,8 @@ partita_add_runtime_library(PartitaRuntimeData
 set(workers
   "${PARTITA_RUNTIME_SOURCE_DIR}/../tools/python/partita_torch/workers")
 set(sources "")
-foreach(module IN ITEMS fields guard loader_rows loader_steps loaders loading
-    pool probe processes readers seeding server startup torch_internals)
+foreach(module IN ITEMS blocks fields guard loader_rows loader_steps loaders
+    loading pool probe processes readers seeding server startup torch_internals)
   file(READ "${workers}/${module}.py" text)
   string(APPEND sources "{\"${module}\", R\"python(${text})python\"},\n")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS

@@ -189,6 +189,15 @@ Json PythonDataset::ask(const DataRequest &request,
   return found;
 }
 
+Json PythonDataset::digestBlocks() const {
+  ServerLink link = server->connect();
+  link.send({{"identify", number}});
+  Json found = link.receive();
+  if (found.is_null())
+    throw Error("the Python process of " + name + " has died");
+  return found;
+}
+
 void PythonDataset::skipTo(std::int64_t id) const {
   if (batchRows > 0)
     SampleQueue::visit(*this, {id}, [](std::int64_t, const std::byte *) {});

@@ -49,6 +49,10 @@ public:
   void compareHosts(const Program &program, const std::string &lines,
                     DataSet &data, const std::vector<int> &peers);
 
+  /// Reads samples for a few seconds at most. Returns an object with the
+  /// digests of their blocks for each array, as the workers' blocks.py has it.
+  Json digestBlocks() const;
+
   /// Returns when a stream has been read up to a sample.
   void skipTo(std::int64_t id) const;
 

@@ -125,6 +125,23 @@ def test_resume_and_evaluation_change_no_bit(programs):
     )
 
 
+def test_a_run_continues_only_with_its_own_samples(programs):
+    def start(body, steps, status=0):
+        flags = f"--steps {steps} --checkpoint state --resume auto"
+        return run(f"{programs(ONE)} {plain(body, 100)} {flags}", status=status)
+
+    # Only the labels can be repeated, and sample 0 does not show that.
+    noisy = "x += np.random.default_rng().random() * (i > 0)"
+    start(noisy, 1)
+    assert "differs" not in start(noisy, 2)
+    said = start(f"{noisy}; y[3, 3] += i == 57", 3, status=1)
+    assert "differs from the checkpoint's in 'labels';" in said
+
+    # A sample that fails is no evidence, so that it can be repaired.
+    assert "differs" not in start(f"{noisy}; assert i != 57", 3)
+    assert "differs" not in start(noisy, 4)
+
+
 def test_evaluation_counts_each_sample_once(programs):
     dataset(DRAWING)
     run(f"{programs(ROWS)} --eval --eval-data own.py:samples --metrics log")

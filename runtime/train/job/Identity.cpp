@@ -12,6 +12,8 @@
 #include "io/Digest.h"
 #include "io/TrainingNotes.h"
 
+#include <nlohmann/json.hpp>
+
 #include <algorithm>
 #include <numeric>
 
@@ -79,6 +81,16 @@ static RunIdentity::Texts digestsOfData(const Program &program,
   return digests;
 }
 
+/// How far these reach depends on the time, so they are part of no digest.
+static void addBlocks(const Program &program, const PythonDataset &dataset,
+                      RunIdentity::Texts &digests) {
+  const Json blocks = dataset.digestBlocks();
+  for (const Input &input : program.inputs)
+    if (const Json &found = memberOf(blocks, arrayNameOf(program, input));
+        found.is_string() && digests.count(input.tensor.name) > 0)
+      digests[RunIdentity::kBlocksOf + input.tensor.name] = found;
+}
+
 static Digest digestOfInputs(const Program &program, const DataSet &data) {
   Digest digest;
   for (const auto &each : digestsOfData(program, data))
@@ -122,6 +134,8 @@ RunIdentity partita::identifyRun(const Entries &entries, const Options &options,
   identity.startWeights = model.startDigest();
   identity.modelWeights = model.ownDigest();
   identity.data = digestsOfData(entries[training.entry], training);
+  if (training.dataset && !options.ownData)
+    addBlocks(entries[training.entry], *training.dataset, identity.data);
   if (options.tracksBest())
     identity.evaluation =
         digestOfEvaluation(entries, evaluation, options.bestMetric);

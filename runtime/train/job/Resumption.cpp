@@ -15,6 +15,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <set>
+#include <sstream>
 
 using namespace partita;
 
@@ -39,6 +40,19 @@ bool areKnownToDiffer(const std::string &a, const std::string &b) {
 
 bool isOfCentres(const std::string &digest) {
   return digest.rfind(RunIdentity::kOfCentres, 0) == 0;
+}
+
+/// True if a block of samples that both runs have read differs in an input.
+bool differInBlocks(const Texts &a, const Texts &b, const std::string &input) {
+  const std::string key = RunIdentity::kBlocksOf + input;
+  if (a.count(key) == 0 || b.count(key) == 0)
+    return false;
+  std::istringstream ofA(a.at(key)), ofB(b.at(key));
+  for (std::string x, y;
+       std::getline(ofA, x, ',') && std::getline(ofB, y, ',');)
+    if (areKnownToDiffer(x, y))
+      return true;
+  return false;
 }
 
 /// True if two spellings mean the same, as "1e-3" and "0.001" do.
@@ -194,10 +208,12 @@ private:
     for (const auto &[name, digest] : now.identity.data) {
       auto was = before.identity.data.find(name);
       if (was == before.identity.data.end() ||
+          name.rfind(RunIdentity::kBlocksOf, 0) == 0 ||
           isOfCentres(was->second) != isOfCentres(digest))
         continue;
       ++compared;
-      if (differ(was->second, digest))
+      if (differ(was->second, digest) ||
+          differInBlocks(before.identity.data, now.identity.data, name))
         inputs += (differing++ == 0 ? "'" : ", '") + name + "'";
     }
     const bool isOther =

@@ -13,6 +13,7 @@ from ..digests import digest_of_weights
 from ..driver import Resolved
 from ..errors import InputError
 from ..rehearsal.passes import digest_of_code
+from .change_log import ChangeLog
 from .export import Export
 from .notes import CallFacts, Notes
 from .runs import Run, index_of
@@ -84,7 +85,9 @@ class Identity:
         all other cases the program decides.
         """
         notes = run.notes
-        may_differ = bool(notes.changes) or notes.graph != self.export.graph
+        log = ChangeLog(run.folder_of(notes.changes))
+        is_changed = notes.changes and (log.last_pause() or not log.is_empty())
+        may_differ = bool(is_changed) or notes.graph != self.export.graph
         return may_differ and self._is_call_of(run)
 
     def _refuse_other_weights(self, run: Run) -> None:

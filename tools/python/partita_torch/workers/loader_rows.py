@@ -203,6 +203,10 @@ class LoaderRows(Samples):
             return None
         return 0 if self.is_sequential else number // self._rows
 
+    def stride(self) -> int:
+        """A sampler has to draw all earlier batches to reach a later one."""
+        return 1
+
     def get(self, number: int) -> Any:
         epoch, place = (
             (0, number) if self.is_sequential else divmod(number, self.length)

@@ -61,6 +61,9 @@ class LoaderSteps(LoaderRows):
         super().__init__(given, seed, entries[0].inputs, evaluates)
         self._entries = entries
         self._step_at = functools.lru_cache(_KEPT_STEPS)(self._make_step)
+        self._longest_at = functools.lru_cache(1)(
+            lambda number: padded(self._arrays(number), self._padding)
+        )
         self._joined = 1
         self._all_rows = 0
         self._keys: dict[int, dict[str, Any]] = {}
@@ -134,7 +137,7 @@ class LoaderSteps(LoaderRows):
     def get(self, number: int) -> Any:
         """Returns a row at the greatest length, which no entry has a say in."""
         first, row = divmod(number, self._rows)
-        return self._row_of(padded(self._arrays(first), self._padding), row)
+        return self._row_of(self._longest_at(first), row)
 
     def check(self, sample: Arrays) -> None:
         """A batch without an entry is reported by the step that needs it."""

@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import functools
 import importlib.util
+import itertools
+import math
 import os
 import pickle
 import sys
@@ -110,6 +112,8 @@ class Samples:
         # The probe finds these two in the first sample.
         self.patches = 0
         self.keys: dict[str, Any] = {}
+        # It has got the same values twice for these inputs.
+        self.repeated: list[str] = []
         # Such samples can only be made one after the other.
         self.is_sequential = False
 
@@ -130,6 +134,11 @@ class Samples:
     def worker_of(self, number: int) -> int | None:
         """Samples with the same result are made by one worker, and None by any."""
         return None
+
+    def stride(self) -> int:
+        """Returns a distance that spreads samples evenly, and reaches each once."""
+        golden = int(len(self) * (math.sqrt(5) - 1) / 2)
+        return next(x for x in itertools.count(golden) if math.gcd(x, len(self)) == 1)
 
     def __len__(self) -> int:
         return self.length * max(self.patches, 1)

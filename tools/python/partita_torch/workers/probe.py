@@ -64,8 +64,9 @@ def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:
 
 def _digests(
     samples: Samples, epochs: Iterable[int], least: int
-) -> dict[int, str]:
-    digests: dict[int, str] = {}
+) -> dict[int, dict[str, str]]:
+    """Returns for some epochs a digest of each input, and as "" one of all."""
+    digests: dict[int, dict[str, str]] = {}
     start = time.monotonic()
     # A stream's later epochs are far off, so its first samples stand for them.
     stride = 1 if samples.is_sequential else len(samples)
@@ -77,11 +78,12 @@ def _digests(
         except Exception:
             # The step that needs this sample reports it, after a checkpoint.
             break
-        digest = hashlib.blake2s()
-        for key in samples.keys.values():
+        found = {name: hashlib.blake2s() for name in ("", *samples.keys)}
+        for name, key in samples.keys.items():
             if (array := fields.as_array(sample.get(key))) is not None:
-                digest.update(np.ascontiguousarray(array).data)
-        digests[epoch] = digest.hexdigest()
+                for each in found[""], found[name]:
+                    each.update(np.ascontiguousarray(array).data)
+        digests[epoch] = {name: x.hexdigest() for name, x in found.items()}
     return digests
 
 
@@ -121,12 +123,23 @@ def probe(samples: Samples) -> dict[str, Any]:
     first = found.pop("digests")
     # Another process makes them again in another order.
     again = in_child(lambda: _digests(samples, reversed(first), least=1))
-    repeats = again.items() <= first.items()
+    repeats = all(each == first[epoch] for epoch, each in again.items())
+    samples.repeated = [
+        name
+        for name in samples.keys
+        if all(
+            each[name] == first[epoch][name] for epoch, each in again.items()
+        )
+    ]
+    # Reading may use up the samples of a stream that does not repeat.
+    if samples.is_sequential and not repeats:
+        samples.repeated = []
+    digest = first[0][""][:16] if repeats and first else ""
     found |= {"inputs": list(samples.keys)} | samples.describe()
     return found | {
         "samples": len(samples),
         "repeats": repeats,
-        "digest": f"{len(samples)}:{first.get(0, '')[:16] if repeats else ''}",
+        "digest": f"{len(samples)}:{digest}",
     }
 
 

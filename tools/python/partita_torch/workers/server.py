@@ -5,6 +5,7 @@
 A rank connects for each pass over a data set, and sends lines of JSON:
 
     {"describe": D}                  is answered with the probe of data set D
+    {"identify": D}                  is answered with the digests of its blocks
     {"want": [N...], "of": D, "readers": [R...]}
                                      orders samples that R ranks of the host read
     {"take": 1}                      is answered with the slots of the oldest order
@@ -24,6 +25,7 @@ import struct
 from collections.abc import Sequence
 from typing import Any
 
+from .blocks import digest_blocks
 from .loading import Samples
 from .pool import Order, Pool
 
@@ -60,7 +62,7 @@ class Server:
         descriptions: Sequence[dict[str, Any]],
     ) -> None:
         self.listener = listener
-        self.descriptions = descriptions
+        self.datasets, self.descriptions = datasets, descriptions
         self.selector = selectors.DefaultSelector()
         self.pool = Pool(
             datasets, memory, slot_bytes, self.selector, self._close_sockets
@@ -118,6 +120,10 @@ class Server:
         for message in map(json.loads, lines):
             if "describe" in message:
                 self._send(client, self.descriptions[message["describe"]], True)
+            elif "identify" in message:
+                self._send(
+                    client, digest_blocks(self.datasets[message["identify"]])
+                )
             elif "want" in message:
                 self._want(
                     client, message["of"], message["want"], message["readers"]
