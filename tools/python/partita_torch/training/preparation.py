@@ -7,7 +7,7 @@ import dataclasses
 from pathlib import Path
 
 from ..staging import scratch_in
-from . import batch_checks
+from . import batch_checks, result_checks
 from .changes import spell
 from .datasets import Datasets
 from .export import Export
@@ -30,6 +30,8 @@ class Preparation:
 
     def complete(self, export: Export) -> None:
         """Tests what needs no rehearsal, and gives each trained tensor its group."""
+        result_checks.check_types(export)
+        result_checks.check_tied_heads(export)
         export.check_evaluated_fields()
         export.scorer()
         export.write_data()
