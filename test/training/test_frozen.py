@@ -7,10 +7,12 @@
 """--frozen-type, all-linear, adapter dropout and tied heads."""
 
 import copy
+import json
 import re
 from pathlib import Path
 
 import numpy as np
+import onnxruntime
 import partita_torch
 import torch
 import torch.nn.functional as F
@@ -214,10 +216,50 @@ def test_tied_head(h):
         merged["lm.lm_head.weight"] - merged["lm.model.embed_tokens.weight"]
     )
     torch.testing.assert_close(update, 2 * b @ a)
-    expect_text(run(*command, "-o", "no.onnx", status=1), "tied table")
+    expect_text(run(*command, "-o", "trained.onnx"), "no longer tied")
     h.compile("--loss causal_lm --lora q_proj=4")
     said = h.start("--weights saved", status=1)
     expect_text(said, "adapter of 'lm.lm_head.weight'")
+
+
+@forms("cpu")
+def test_tied_head_in_onnx(h):
+    model = Model(
+        lambda m, x: m.head(m.table(x).tanh()),
+        table=nn.Embedding(7, 4),
+        head=nn.Linear(4, 7, bias=False),
+    )
+    model.head.weight = model.table.weight
+    x, labels = randint(7, (2, BATCH))
+    partita_torch.export(model, x, "model.onnx")
+    write_data(inputs_0=x, labels=labels)
+    train = "partita train --data data --batch 4 --ranks 1 --lr 0.5 --steps 3"
+    for rules in h.plans("--lora head=2 --lora table=3", "--lora head=2"):
+        run(*f"{train} model.onnx --run-dir run --restart {rules}".split())
+        saved = load_file("run/weights/parameters.safetensors")
+
+        def merged(layer, saved=saved):
+            name = f"{layer}.weight.lora_"
+            if name + "A" not in saved:
+                return model.table.weight.detach()
+            update = saved[name + "B"] @ saved[name + "A"]
+            assert update.abs().max() > 1e-3
+            if layer == "table":
+                update = update.T * saved[name + "scale_transposed"]
+            else:
+                update = update * saved[name + "scale"]
+            return model.table.weight.detach() + update
+
+        expected = merged("table")[x].tanh() @ merged("head").T
+        session = onnxruntime.InferenceSession("run/trained.onnx")
+        expect_close(
+            session.run(None, {"inputs_0": x.numpy()})[0], expected, "logits"
+        )
+
+    # Partita reads the file as two weights too.
+    run(*f"{train} run/trained.onnx --run-dir next --metrics log".split())
+    first = json.loads(Path("log").read_text().splitlines()[0])
+    expect_close([first["loss"]], [F.cross_entropy(expected, labels)], "loss")
 
 
 def tagger():

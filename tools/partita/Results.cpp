@@ -60,8 +60,8 @@ bool RunResults::write(mlir::MLIRContext &context,
     command.insert(command.end(), {"--format", "hf", "-o", targets.model});
     say("merge", "with " + commandOf(command));
   }
-  if (isOnnxOptional && !forHub.written.empty() &&
-      (!forHub.fitsOnnx || (isLarge && !exists(onnxFile)))) {
+  if (isOnnxOptional && !forHub.written.empty() && isLarge &&
+      !exists(onnxFile)) {
     callOld(onnxFile);
     return true;
   }

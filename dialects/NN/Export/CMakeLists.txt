@@ -11,5 +11,6 @@ partita_add_library(PartitaNNExport
   TrainedImages.cpp
   TrainedModel.cpp
   TrainedSettings.cpp
+  UntieHead.cpp
   WidenGraph.cpp
   LINK PartitaNNImport PartitaRuntimeIO)

@@ -365,7 +365,6 @@ LogicalResult exportForHub(mlir::MLIRContext &context, StringRef modelPath,
   report = HubReport();
   return withTrainedModel(context, modelPath, weightsPath, report.findings,
                           [&](TrainedModel &model, Reporter &reporter) {
-                            report.fitsOnnx = model.untiedHead().empty();
                             return writeForHub(model, targets, reporter,
                                                report);
                           });

@@ -29,8 +29,6 @@ struct HubReport : ExportReport {
   /// The folder that was written. It is empty if both were offered for a model
   /// that did not come from the Hub.
   std::string written;
-  /// False if an adapter has untied two tensors that the ONNX graph shares.
-  bool fitsOnnx = true;
 };
 
 /// Writes the weights of `exportTrained` in one of these forms. Fails after

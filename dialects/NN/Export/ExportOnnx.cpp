@@ -19,6 +19,7 @@
 #include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/Export/TrainedImages.h"
 #include "dialects/NN/Export/TrainedModel.h"
+#include "dialects/NN/Export/UntieHead.h"
 #include "dialects/NN/Export/WidenGraph.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
@@ -64,6 +65,7 @@ public:
 
 private:
   void separateStatistics();
+  void separateHeads();
   void replaceInitializers();
   void replaceConstantNodes();
   void replaceCoefficients();
@@ -195,6 +197,22 @@ void Exporter::separateStatistics() {
           graph.mutable_node(i)->set_input(input, name);
         }
     }
+  }
+}
+
+void Exporter::separateHeads() {
+  for (const auto &[head, adapter] : adapters) {
+    const std::string &name = adapter.weight.name;
+    auto table = find_if(graph.initializer(), [&](const TensorProto &tensor) {
+      return tensor.name() == name;
+    });
+    // Without the table, `reportUnknown` fails the export.
+    if (head == name || table == graph.initializer().end())
+      continue;
+    addInitializer(head, adapter.weight, table->data_type());
+    untieHead(model, name, head);
+    reporter.finding(quote(head) + " is no longer tied to " + quote(name) +
+                     ", since it has an adapter of its own");
   }
 }
 
@@ -477,6 +495,7 @@ void Exporter::run(StringRef outPath) {
       classes != weights.metadata.end())
     adoptClassNames(model, classes->second);
   separateStatistics();
+  separateHeads();
   replaceInitializers();
   replaceConstantNodes();
   replaceCoefficients();
@@ -532,11 +551,6 @@ void Exporter::run(StringRef outPath) {
 
 Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
                 TrainedType type, Reporter &reporter, ExportReport &report) {
-  if (std::string head = model.untiedHead(); !head.empty())
-    return createStringError(
-        quote(head) +
-        " has an adapter that its tied table lacks, which the ONNX "
-        "graph cannot hold; use --format peft or hf");
   for (const onnx::TensorProto &tensor :
        model.file->getModel().graph().initializer())
     if (model.file->getHubExtent(tensor) && !model.weights->find(tensor.name()))
@@ -546,7 +560,7 @@ Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
   noteMerge(model, reporter);
   // Weights go back into the graph that they were trained in.
   std::unique_ptr<ModelFile> original;
-  if (!model.hasModuleWeights())
+  if (!model.hasModuleWeights() && model.untiedHead().empty())
     if (Error error = ModelFile::open(modelPath, reporter.getContext())
                           .moveInto(original))
       return error;
