@@ -48,10 +48,12 @@ void recordFileDigests(ModuleOp module, LinkedBytes linked) {
   llvm::MapVector<StringRef, uint64_t> limits;
   for (auto variable : module.getOps<nn::VariableOp>())
     if (auto file = dyn_cast<nn::FileAttr>(variable.getInitial())) {
+      const bool isLinked = file.getPath().ends_with(".safetensors");
+      if (isLinked && linked == LinkedBytes::none)
+        continue;
       uint64_t &limit =
           limits.insert({file.getPath(), UINT64_MAX}).first->second;
-      if (linked == LinkedBytes::header &&
-          file.getPath().ends_with(".safetensors"))
+      if (isLinked && linked == LinkedBytes::header)
         limit = std::min<uint64_t>(limit, file.getOffset());
     }
   MLIRContext *context = module.getContext();
@@ -62,6 +64,15 @@ void recordFileDigests(ModuleOp module, LinkedBytes linked) {
         digests.set(path, StringAttr::get(context, digest));
   if (!digests.empty())
     module->setAttr(kFileDigestsAttr, digests.getDictionary(context));
+}
+
+llvm::StringMap<std::string> takeFileDigests(ModuleOp module) {
+  llvm::StringMap<std::string> digests;
+  for (NamedAttribute entry : fileDigestsOf(module))
+    if (auto digest = dyn_cast<StringAttr>(entry.getValue()))
+      digests[entry.getName().getValue()] = digest.str();
+  module->removeAttr(kFileDigestsAttr);
+  return digests;
 }
 
 LogicalResult verifyFileDigests(ModuleOp module) {

@@ -15,15 +15,19 @@
 #define PARTITA_CODEGEN_PROGRAM_FILEDIGESTS_H
 
 #include "mlir/IR/BuiltinOps.h"
+#include "llvm/ADT/StringMap.h"
 
 namespace partita::codegen {
 
 /// How much of a safetensors file a digest covers. A program links to such a
 /// file and finds its tensors by name, so compiling need not read them.
-enum class LinkedBytes { header, all };
+enum class LinkedBytes { none, header, all };
 
 /// Adds the digest of each readable file that has none yet.
 void recordFileDigests(mlir::ModuleOp module, LinkedBytes linked);
+
+/// Removes the digests from `module`, and returns them by the files' paths.
+llvm::StringMap<std::string> takeFileDigests(mlir::ModuleOp module);
 
 /// Reports a file that differs from its digest. A missing file is no error
 /// here, since only emitting a program needs the weights.

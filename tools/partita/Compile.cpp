@@ -185,8 +185,8 @@ int Compilation::run(const frontend::Model &model, FurtherShapes &further) {
   if (last == Phase::source && frontend::isIrFile(input) &&
       failed(spmd::verifyIsWholeProgram(module)))
     return kFailure;
-  // Passes read small weights, so the file is checked before them.
-  if (failed(codegen::verifyFileDigests(module)))
+  // Passes read small weights, so those of stored IR are checked before them.
+  if (frontend::isIrFile(input) && failed(codegen::verifyFileDigests(module)))
     return kFailure;
   bool writesIr =
       !saveTemps.empty() || (last != Phase::source && emit == phaseName(last));

@@ -13,6 +13,7 @@
 #include "OptionsJson.h"
 #include "RestEntries.h"
 #include "Results.h"
+#include "codegen/Program/FileDigests.h"
 #include "dialects/NN/IR/AbsentValues.h"
 #include "tools/launcher/Rendezvous/Copies.h"
 #include "tools/launcher/Run/OpenChoices.h"
@@ -283,6 +284,9 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
     llvm::erase(model.report.findings, absent);
   else if (!absent.empty() && !training.programFlags.find("--weights"))
     return fail(line.operands[0] + ": " + absent);
+  // These digests are part of the cache's key, and every compilation of the run
+  // checks them before it writes weights.
+  codegen::recordFileDigests(*model.module, codegen::LinkedBytes::none);
   FurtherShapes furtherShapes;
   addRestEntries(training, compiler, furtherShapes, *model.module);
   if (!furtherShapes.read(compiler.entries, line.operands[0], compiler.options,

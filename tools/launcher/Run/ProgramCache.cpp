@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/launcher/Run/ProgramCache.h"
+#include "codegen/Program/FileDigests.h"
 #include "codegen/Program/LinkedLibraries.h"
 #include "dialects/NN/IR/AbsentValues.h"
 #include "dialects/NN/IR/NNDialect.h"
@@ -37,7 +38,10 @@ static std::string digestOfFile(const std::string &path) {
 }
 
 void CacheKey::add(mlir::ModuleOp model) {
-  llvm::StringMap<std::string> digests;
+  mlir::OwningOpRef<mlir::ModuleOp> copy = model.clone();
+  // The record names paths, which must not count.
+  for (const auto &recorded : codegen::takeFileDigests(*copy))
+    digests[recorded.getKey()] = recorded.getValue();
   mlir::AttrTypeReplacer replacer;
   replacer.addReplacement([&](nn::FileAttr file) {
     if (file.getPath() == nn::kAbsentPath)
@@ -52,7 +56,6 @@ void CacheKey::add(mlir::ModuleOp model) {
                              file.getLength(), file.getElement(),
                              file.getTransposed());
   });
-  mlir::OwningOpRef<mlir::ModuleOp> copy = model.clone();
   replacer.recursivelyReplaceElementsIn(*copy);
   std::string printed;
   llvm::raw_string_ostream os(printed);

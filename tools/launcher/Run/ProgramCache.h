@@ -18,7 +18,8 @@ namespace partita::launch {
 /// A hash of all that a program depends on. Files count by their content.
 class CacheKey {
 public:
-  /// An imported model, and the files that hold its weights.
+  /// An imported model, and the files that hold its weights. A file is read
+  /// only if neither this model nor an earlier one has recorded its digest.
   void add(mlir::ModuleOp model);
   /// Options of the compiler, and the files that they name.
   void add(const Flags &flags);
@@ -32,6 +33,8 @@ private:
   void addText(const llvm::Twine &part) { text += part.str() + '\0'; }
 
   std::string text;
+  /// This has what stands for each file of weights, by its path.
+  llvm::StringMap<std::string> digests;
 };
 
 /// A directory of programs that concurrent runs may share.
