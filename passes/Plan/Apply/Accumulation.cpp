@@ -92,12 +92,20 @@ static std::string findChangedResult(ModuleOp trained, ModuleOp prepared) {
   return eval ? findAveragedResult(eval, batch) : "";
 }
 
+static int64_t countDividedUpdates(ModuleOp module) {
+  auto step = module.lookupSymbol<func::FuncOp>("step");
+  if (!step)
+    return 0;
+  return llvm::count_if(step.front(), [](Operation &op) {
+    return nn::isUpdate(&op) && op.getOperand(0).getDefiningOp<nn::DivOp>();
+  });
+}
+
 AccumulationTrial tryAccumulation(ModuleOp trained) {
   MLIRContext *context = trained.getContext();
-  AccumulationTrial trial;
-  trial.prepared = trained.clone();
-  trial.prepared.get()->setAttr(dist::kMicroBatchAttr,
-                                DenseI64ArrayAttr::get(context, 1));
+  OwningOpRef<ModuleOp> prepared = trained.clone();
+  prepared.get()->setAttr(dist::kMicroBatchAttr,
+                          DenseI64ArrayAttr::get(context, 1));
   // Other threads of a search have diagnostics of their own.
   const std::thread::id thread = std::this_thread::get_id();
   std::string error = "a pass failed without a message";
@@ -111,10 +119,14 @@ AccumulationTrial tryAccumulation(ModuleOp trained) {
   PassManager manager(context);
   manager.enableVerifier(false);
   manager.addPass(createPrepareAccumulation());
-  if (succeeded(manager.run(*trial.prepared)))
-    trial.change = findChangedResult(trained, *trial.prepared);
-  else
+  AccumulationTrial trial;
+  if (failed(manager.run(*prepared))) {
     trial.error = error;
+    return trial;
+  }
+  trial.change = findChangedResult(trained, *prepared);
+  trial.defersDivisor =
+      countDividedUpdates(*prepared) > countDividedUpdates(trained);
   return trial;
 }
 

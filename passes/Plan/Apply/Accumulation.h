@@ -16,18 +16,17 @@
 #define PARTITA_PASSES_PLAN_APPLY_ACCUMULATION_H
 
 #include "mlir/IR/BuiltinOps.h"
-#include "mlir/IR/OwningOpRef.h"
 #include <string>
 
 namespace partita::plan {
 
 struct AccumulationTrial {
-  /// A copy of the module after partita-prepare-accumulation.
-  mlir::OwningOpRef<mlir::ModuleOp> prepared;
   /// Why the step cannot run in micro-batches, or "".
   std::string error;
   /// A result that they would change, such as "the balancing loss", or "".
   std::string change;
+  /// True if gradients are then divided only after the last micro-batch.
+  bool defersDivisor = false;
 };
 
 /// Tries micro-batches on a copy of a module after the train phase. It reports

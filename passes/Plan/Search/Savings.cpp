@@ -10,7 +10,6 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
-#include "passes/Plan/Apply/Accumulation.h"
 #include "passes/Plan/Cost/FusedStep.h"
 #include "passes/Plan/Cost/StepChain.h"
 #include "passes/Plan/Search/Tuning.h"
@@ -131,7 +130,8 @@ static std::vector<std::string> listsOfModules(func::FuncOp step) {
 }
 
 Savings savingsOf(ModuleOp trained, const StepGraph &graph,
-                  const cost::Machine &machine) {
+                  const cost::Machine &machine,
+                  const plan::AccumulationTrial &trial) {
   Savings savings;
   Recomputing everything =
       *recomputingOf(trained, graph, machine, recompute::kEverything.str());
@@ -149,18 +149,11 @@ Savings savingsOf(ModuleOp trained, const StepGraph &graph,
       savings.blocks = blocks;
   }
 
-  const plan::AccumulationTrial trial = plan::tryAccumulation(trained);
-  func::FuncOp step = stepOf(*trial.prepared);
   savings.canAccumulate =
-      trial.error.empty() && nn::batchOf(step).value_or(0) > 1;
+      trial.error.empty() && nn::batchOf(stepOf(trained)).value_or(0) > 1;
   if (!savings.canAccumulate)
     return savings;
-  auto divisions = [](func::FuncOp function) {
-    return llvm::count_if(function.front(), [](mlir::Operation &op) {
-      return nn::isUpdate(&op) && op.getOperand(0).getDefiningOp<nn::DivOp>();
-    });
-  };
-  savings.defersDivisor = divisions(step) > divisions(stepOf(trained));
+  savings.defersDivisor = trial.defersDivisor;
   savings.isExact = trial.change.empty();
   return savings;
 }

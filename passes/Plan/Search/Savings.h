@@ -15,6 +15,7 @@
 #ifndef PARTITA_PASSES_PLAN_SEARCH_SAVINGS_H
 #define PARTITA_PASSES_PLAN_SEARCH_SAVINGS_H
 
+#include "passes/Plan/Apply/Accumulation.h"
 #include "passes/Plan/Search/Search.h"
 
 namespace partita::planner {
@@ -27,7 +28,8 @@ recomputingOf(mlir::ModuleOp trained, const StepGraph &graph,
               llvm::ArrayRef<std::string> patterns);
 
 Savings savingsOf(mlir::ModuleOp trained, const StepGraph &graph,
-                  const cost::Machine &machine);
+                  const cost::Machine &machine,
+                  const plan::AccumulationTrial &trial);
 
 /// Returns the extra savings that the options leave to the search: none, then
 /// ever shorter row slices, and then each of these with offloading.

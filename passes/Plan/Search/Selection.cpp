@@ -8,7 +8,6 @@
 #include "passes/Plan/Search/Selection.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
-#include "passes/Plan/Apply/Accumulation.h"
 #include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Request/Pins.h"
 #include "passes/Plan/Search/Comparisons.h"
@@ -64,13 +63,20 @@ static bool countsRanks(const PlannerOptions &problem, const StepGraph &graph) {
          graph.microBatch.size() > 1 || problem.keepsBatchShards;
 }
 
+const plan::AccumulationTrial &Selection::accumulation() {
+  if (!accumulationTrial)
+    accumulationTrial = plan::tryAccumulation(trained);
+  return *accumulationTrial;
+}
+
 /// A size of --micro-batch is that of one batch shard. So the number of shards
 /// decides how many samples a micro-batch has in all.
-static bool dependsOnBatchShards(ModuleOp trained, const StepGraph &graph) {
+bool Selection::dependsOnBatchShards() {
+  const StepGraph &graph = *found.graph;
   return plan::hasLocalNorm(trained) ||
          (!graph.microBatch.empty() &&
           *llvm::min_element(graph.microBatch) < graph.batch &&
-          !plan::tryAccumulation(trained).change.empty());
+          !accumulation().change.empty());
 }
 
 std::vector<int64_t> sizesOf(const dist::PipelineChoice &pipeline,
@@ -130,11 +136,10 @@ LogicalResult Selection::prepare(const plan::Plan &given,
   }
   problem.findSavings = [this] {
     return savings ? *savings
-                   : savings.emplace(
-                         savingsOf(trained, *found.graph, *found.machine));
+                   : savings.emplace(savingsOf(trained, *found.graph,
+                                               *found.machine, accumulation()));
   };
-  problem.keepsBatchShards =
-      ranks > 1 && dependsOnBatchShards(trained, *found.graph);
+  problem.keepsBatchShards = ranks > 1 && dependsOnBatchShards();
   problem.ordersDevices = !countsRanks(problem, *found.graph);
   table.emplace(trained, options, lowering, *found.machine,
                 found.graph->numOperations);

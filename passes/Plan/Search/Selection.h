@@ -15,6 +15,7 @@
 #ifndef PARTITA_PASSES_PLAN_SEARCH_SELECTION_H
 #define PARTITA_PASSES_PLAN_SEARCH_SELECTION_H
 
+#include "passes/Plan/Apply/Accumulation.h"
 #include "passes/Plan/Search/Progress.h"
 #include "passes/Plan/Search/Queue.h"
 #include <chrono>
@@ -58,6 +59,9 @@ private:
   /// may have no axes. Fails after diagnostics.
   mlir::LogicalResult prepare(const plan::Plan &given,
                               const plan::GridText &grid, int64_t ranks);
+  /// Returns what micro-batches do to the step, which is tried only once.
+  const plan::AccumulationTrial &accumulation();
+  bool dependsOnBatchShards();
   /// Returns `found` with the counts and times of the trials.
   FoundPlan finish();
 
@@ -104,6 +108,7 @@ private:
   FoundPlan found;
   /// The result without stages on all devices, on which gossip is put.
   PlanResult onAllDevices;
+  std::optional<plan::AccumulationTrial> accumulationTrial;
   std::optional<Savings> savings;
   std::optional<TrialTable> table;
   std::optional<Queue> queue;
