@@ -268,6 +268,10 @@ ImageOptions partita::withModelDefaults(const Program &program,
     } else if (name == "--normalize" && given.pixels.mean.empty()) {
       given.pixels.mean = own.pixels.mean;
       given.pixels.deviation = own.pixels.deviation;
+    } else if (name == "--bgr" && !given.pixels.isBgr) {
+      given.pixels.isBgr = true;
+      taken.append(" ").append(name);
+      continue;
     } else {
       continue;
     }

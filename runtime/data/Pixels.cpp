@@ -139,9 +139,33 @@ void partita::readPixels(const SampleSource &source, const Tensor &tensor,
     rescale<float>(runs, from, to, out);
 }
 
+PixelFormat partita::ownPixelsOf(const Program &program) {
+  NameList notes;
+  return withModelDefaults(program, {}, notes).pixels;
+}
+
+/// Returns the user's format, with the model's where the user has said nothing.
+static PixelFormat wantedPixels(const DataRequest &request, DataSet &data) {
+  PixelFormat given = request.options.images.pixels;
+  // Floats may have the model's preprocessing in them, but bytes cannot.
+  if (!data.scalesPixels)
+    return given;
+  const PixelFormat own = ownPixelsOf(request.program);
+  given.isBgr |= own.isBgr;
+  // A run of an earlier release goes on with the bytes that it has had.
+  if (given.mean.empty() && data.pixels.mean.empty() && !own.mean.empty() &&
+      !request.options.scalesAllBytes) {
+    given.mean = own.mean;
+    given.deviation = own.deviation;
+    data.notes.push_back("the bytes of " + data.name +
+                         " get the model's own normalisation");
+  }
+  return given;
+}
+
 void partita::applyPixelOptions(const DataRequest &request, DataSet &data) {
   const Program &program = request.program;
-  const PixelFormat &given = request.options.images.pixels;
+  const PixelFormat given = wantedPixels(request, data);
   const bool normalizes = !given.mean.empty() && data.pixels.mean.empty();
   if (!normalizes && !given.isBgr)
     return;
@@ -187,16 +211,9 @@ void partita::describeImageOptions(const DataRequest &request, DataSet &data) {
   if (!input)
     return;
   const ImageOptions &given = request.options.images;
-  // Arrays do not get the model's own normalization. Floats may have it in
-  // them, but bytes cannot.
-  bool lacksOwnNormalization =
-      !request.program.imageOptions.empty() &&
-      std::any_of(data.arrays.begin(), data.arrays.end(),
-                  [](const ArrayShards &shards) {
-                    return !shards.empty() &&
-                           shards[0].view.type == DType::u8 &&
-                           shards[0].view.dims.size() == 4;
-                  });
+  const bool lacksOwnNormalization = data.scalesPixels &&
+                                     data.pixels.mean.empty() &&
+                                     !ownPixelsOf(request.program).mean.empty();
   std::string words;
   if (!given.resize.empty())
     words += " --resize " + joinNumbers(given.resize, "x");

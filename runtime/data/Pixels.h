@@ -32,8 +32,12 @@ void readPixels(const SampleSource &source, const Tensor &tensor,
                 const std::vector<std::int64_t> &ids, const Tile &tile,
                 std::byte *out);
 
+/// Returns the format that the model states for its pictures.
+PixelFormat ownPixelsOf(const Program &program);
+
 /// Applies --bgr to the sources of `data`, and --normalize unless decoding does
-/// that already. Throws `Error` if they do not suit the model.
+/// that already. Pictures and bytes get the model's own by default. Throws
+/// `Error` if they do not suit the model.
 void applyPixelOptions(const DataRequest &request, DataSet &data);
 
 /// Adds the run's own preprocessing of pictures to `data.description`.

@@ -41,6 +41,7 @@ public:
                       [&](std::int64_t i) -> ArrayShard { return open(i); });
     for (const std::string &remark : reader.fit(first))
       data.notes.push_back("'" + first.name + "' " + remark);
+    data.scalesPixels |= first.isScaled;
     if (folder.holdsPictures)
       data.notes.push_back("'" + folder.path +
                            "' holds masks, whose grey levels or palette "
@@ -166,10 +167,12 @@ void partita::openSampleFiles(const DataRequest &request,
     std::int64_t bytes = 0;
     if (folder.holdsPictures && !takesMasks(program, input)) {
       Augmentation own = augmentation;
-      if (isTarget(program, input))
+      if (isTarget(program, input)) {
         own.options.pixels = {};
-      else
+      } else {
         data.pixels = {own.options.pixels.mean, own.options.pixels.deviation};
+        data.scalesPixels |= isFloating(input.tensor.type);
+      }
       bytes = 3 * elementsOf(readImageSize(folder.pathOf(0)));
       source =
           makeImageSource(request, input, data, own, data.samples,

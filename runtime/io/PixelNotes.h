@@ -24,6 +24,9 @@ inline constexpr char kScaledBytesNote[] = "scaled_bytes";
 /// This setting of a program is present if its graph begins by dividing
 /// pictures by 255, and so expects pixels from 0 to 255.
 inline constexpr char kDividesPixelsSetting[] = "divides-pixels";
+/// This one is present if the program is of a pretrained image model that does
+/// not say how it takes pixels.
+inline constexpr char kLacksProcessorSetting[] = "lacks-image-processor";
 
 } // namespace partita
 

@@ -27,7 +27,6 @@ from partita_torch.commands import preparation
 from partita_torch.commands.project import Project
 from partita_torch.models.pretrained import position_limit
 from partita_torch.text.lengths import Shape, choose_short_shape
-from PIL import Image
 
 
 def chat(question, answer="b"):
@@ -214,21 +213,3 @@ def test_only_replicas_are_not_clipped(start):
         assert ("clip_norm" in job) != method.startswith(("gossip", "diloco"))
     add_checkpoint({"--loss": "causal_lm"})
     assert "clip_norm" not in start(rows, "--ranks 2 --sync zero2")
-
-
-@pytest.mark.full
-def test_pictures_need_to_be_told_their_pixels(monkeypatch):
-    config = tiny_config("vit", image_size=16, patch_size=8)
-    transformers.ViTForImageClassification(config).save_pretrained("hub")
-    for name in "ab":
-        Path("images", name).mkdir(parents=True)
-        Image.new("RGB", (16, 16)).save(f"images/{name}/0.png")
-    monkeypatch.setenv("PARTITA_CALLER_KEYS", "")
-    monkeypatch.setattr(driver, "become_training", lambda *_: None)
-    command = "train hub images --no-rehearse --target cpu"
-    assert "pass --normalize" in partita_torch(command, status=1)
-    partita_torch(command, "--normalize", "0/1")
-    shutil.rmtree("images")
-    Path("images").mkdir()
-    np.save("images/pixel_values.npy", np.zeros((2, 3, 16, 16), np.float32))
-    partita_torch(command)

@@ -87,12 +87,26 @@ HALVES = "--normalize 0.5,0.5,0.5/0.5,0.5,0.5"
         ("Bit", dict(size={"shortest_edge": 256}), "--resize 128 "),
         ("DeiT", {}, f"--resize 128x128 --interpolation bicubic {HALVES}"),
         ("ViT", dict(do_rescale=False, do_normalize=False), "0/0.0039215686"),
+        ("MobileViT", {}, "--normalize 0/1 --bgr"),
+        ("MobileViT", dict(do_normalize=True), "--normalize 0/1 --bgr"),
+        ("PPLCNet", {}, "--resize 128 "),
+        ("PPLCNet", {}, "0.406,0.456,0.485/0.225,0.224,0.229 --bgr"),
+        ("Levit", {}, "--resize 128 "),
+        ("Perceiver", {}, "--resize 128 "),
+        ("EfficientNet", {}, "--normalize 0.5/0.25"),
+        ("ViT", dict(image_mean=[0.5], image_std=[0.25]), "0.5/0.25"),
     ],
 )
 def test_image_processors(processor, settings, expected, tmp_path):
     kind = getattr(hf, f"{processor}ImageProcessor")
     kind(**settings).save_pretrained(tmp_path)
     assert expected in image_options(str(tmp_path), None, (112, 112))
+
+
+def test_a_processor_may_keep_the_order_of_colours(tmp_path):
+    processor = hf.MobileViTImageProcessor(do_flip_channel_order=False)
+    processor.save_pretrained(tmp_path)
+    assert image_options(str(tmp_path), None, (112, 112)).endswith(" 0/1")
 
 
 def test_timm_preprocessing():

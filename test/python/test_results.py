@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 
 import numpy as np
+import onnx
 import peft
 import pytest
 import timm
@@ -179,9 +180,67 @@ def test_the_result_prepares_images_as_the_run_did(kind, flags):
     assert (logits - expected).norm() < 0.02 * expected.norm()
 
 
+def save_vit_and_pictures(side):
+    """Returns the picture that both classes have."""
+    sizes = dict(image_size=32, patch_size=8, hidden_size=8, intermediate_size=8)
+    config = transformers.ViTConfig(
+        **sizes, num_hidden_layers=1, num_attention_heads=1, initializer_range=0.3
+    )
+    transformers.ViTForImageClassification(config).save_pretrained("hub")
+    colours = np.random.default_rng(0).integers(256, size=(4, 4, 3), dtype="u1")
+    image = Image.fromarray(colours).resize((side, side))
+    for name in "01":
+        Path("images", name).mkdir(parents=True)
+        image.save(f"images/{name}/0.png")
+    return image
+
+
+def tune_on_pictures(flags, status=0):
+    command = "partita train model.onnx --batch 2 --cache-dir cache --restart"
+    return run(f"{command} --try-first off --predict logits.npy {flags}", status=status)
+
+
+def expect_logits_of_run(image):
+    processor = transformers.AutoImageProcessor.from_pretrained("model.run/model")
+    tuned = load_model("model.run/model", "ImageClassification")
+    logits = tuned(**processor(image, return_tensors="pt")).logits
+    expected = torch.from_numpy(np.load("logits.npy")[:1])
+    assert (logits - expected).norm() < 0.02 * expected.norm()
+
+
+def test_a_processor_that_reverses_the_colours():
+    image = save_vit_and_pictures(60)
+    transformers.MobileViTImageProcessor(size=36, crop_size=32).save_pretrained("hub")
+    export("--image-size", 32)
+    for flags in "", "--resize 41", "--normalize 0..4", "--normalize imagenet":
+        tune_on_pictures(f"--data images {flags}")
+        expect_logits_of_run(image)
+        assert "--bgr" in image_options_of("model.run/trained.onnx").split()
+
+
+def image_options_of(file):
+    entries = onnx.load(file, load_external_data=False).metadata_props
+    return {each.key: each.value for each in entries}["partita.image_options"]
+
+
+def test_a_model_without_a_processor_must_be_told_its_pixels():
+    image = save_vit_and_pictures(32)
+    export("--image-size", 32)
+    pixels = np.stack([np.array(image).transpose(2, 0, 1)] * 2)
+    np.savez("bytes.npz", pixel_values=pixels, labels=[0, 1])
+    np.savez("floats.npz", pixel_values=pixels / 255, labels=[0, 1])
+    for data in "images", "bytes.npz":
+        assert "pass --normalize" in tune_on_pictures(f"--data {data}", status=1)
+    tune_on_pictures("--data floats.npz")
+    tune_on_pictures("--data images --normalize 0/1")
+    expect_logits_of_run(image)
+    assert image_options_of("model.run/trained.onnx") == "--normalize 0/1"
+
+
 @pytest.mark.parametrize("size", [64, 448])
 @pytest.mark.parametrize(
-    "kind", ["ViT", "DeiT", "Bit", "ConvNext", "PoolFormer", "Levit", "MobileViT"]
+    "kind",
+    "ViT DeiT Bit ConvNext PoolFormer Levit MobileViT Perceiver PPLCNet".split(),
 )
 def test_image_processors_take_another_size(kind, size):
     make = getattr(transformers, f"{kind}ImageProcessor")

@@ -267,6 +267,25 @@ def test_own_preprocessing(h):
     expect_samples(h, flags, (x - 0.5) / 0.25, 0.25)
 
 
+@forms("cpu")
+def test_own_colours(h):
+    """Bytes get the model's normalisation and order, which floats may have."""
+    export(identity(pixels=240), {"x": torch.zeros(BATCH, 3, *SIZE)}, BATCH)
+    model = onnx.load("model.onnx")
+    options = "--normalize 0.1,0.2,0.3/0.5 --bgr"
+    onnx.helper.set_model_props(model, {"partita.image_options": options})
+    onnx.save(model, "model.onnx")
+    h.compile()
+    pixels = torch.randint(256, (BATCH, 3, *SIZE), dtype=torch.uint8)
+    x = pixels / 255
+    Path("data").mkdir(exist_ok=True)
+    np.save("data/x.npy", pixels.numpy())
+    expect_samples(h, "", T.Normalize([0.1, 0.2, 0.3], 0.5)(x).flip(1), 0.5)
+    expect_samples(h, "--normalize 0/1 --bgr", x.flip(1))
+    np.save("data/x.npy", x.numpy())
+    expect_samples(h, "", x)
+
+
 @forms(full="cpu-plans")
 def test_images_channels_last(h):
     write_tree()

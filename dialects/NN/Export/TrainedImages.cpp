@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/TrainedImages.h"
+#include "dialects/NN/Import/Files/HubSource.h"
 #include "dialects/NN/Import/Restoration/TorchMetadata.h"
 #include "runtime/io/PixelNotes.h"
 #include <cmath>
@@ -42,11 +43,14 @@ ImageFlags flagsOfRun(const TrainedModel &model) {
                                                : parseImageFlags(note->second);
 }
 
+ImageFlags flagsOfModel(const TrainedModel &model) {
+  return parseImageFlags(metadataOf(model.file->getModel(), kImageOptionsKey));
+}
+
 /// Returns the run's options, and the model's where the run gave none.
 ImageFlags flagsInEffect(const TrainedModel &model) {
   ImageFlags flags = flagsOfRun(model);
-  flags.merge(
-      parseImageFlags(metadataOf(model.file->getModel(), kImageOptionsKey)));
+  flags.merge(flagsOfModel(model));
   return flags;
 }
 
@@ -77,7 +81,8 @@ struct Preprocessing {
   Preprocessing(ImageFlags flags, int64_t channels, int64_t height,
                 int64_t width)
       : height(height), width(width),
-        isBicubic(flags["--interpolation"] == "bicubic") {
+        isBicubic(flags["--interpolation"] == "bicubic"),
+        isBgr(flags.count("--bgr") > 0) {
     for (double side : numbersIn(flags["--resize"], "x"))
       resize.push_back(std::llround(side));
     if (resize.empty())
@@ -92,12 +97,50 @@ struct Preprocessing {
     deviation = perChannel(deviations, 1);
   }
 
+  /// True if one factor does all that the normalisation does.
+  bool onlyRescales() const {
+    return all_equal(deviation) && all_equal(mean) && mean.front() == 0;
+  }
+
   int64_t height, width;
-  bool isBicubic;
+  bool isBicubic, isBgr;
   /// The shorter side, or the height and the width, before the centre crop.
   std::vector<int64_t> resize;
   std::vector<double> mean, deviation;
 };
+
+/// MobileViT's processor can reverse the colours, but does not normalise.
+bool isOfMobileVit(const Json &settings) {
+  for (const char *key : {"image_processor_type", "feature_extractor_type"})
+    if (StringRef(stringOrEmpty(memberOf(settings, key)))
+            .starts_with("MobileViT"))
+      return true;
+  return false;
+}
+
+/// Returns the class and the sizes of a processor that has the steps of a run.
+/// Most classes cannot resize to one size and crop to another.
+Json processorFor(const Preprocessing &steps) {
+  Json settings = {{"image_processor_type", "BitImageProcessor"},
+                   {"do_convert_rgb", steps.mean.size() == 3},
+                   {"do_resize", true},
+                   {"do_center_crop", true}};
+  settings["crop_size"] = {{"height", steps.height}, {"width", steps.width}};
+  const bool keepsRatio = steps.resize.size() == 1;
+  if (keepsRatio)
+    settings["size"]["shortest_edge"] = steps.resize[0];
+  else
+    settings["size"] = {{"height", steps.resize[0]},
+                        {"width", steps.resize[1]}};
+  if (steps.isBgr && steps.onlyRescales()) {
+    settings["image_processor_type"] = "MobileViTImageProcessor";
+  } else if (steps.isBgr) {
+    // This one normalises, and then always reverses the colours.
+    settings["image_processor_type"] = "PPLCNetImageProcessor";
+    settings["resize_short"] = keepsRatio ? Json(steps.resize[0]) : Json();
+  }
+  return settings;
+}
 
 } // namespace
 
@@ -106,42 +149,42 @@ void recordImageOptions(onnx::ModelProto &exported, const TrainedModel &model) {
     return;
   std::vector<std::string> words;
   for (const auto &[name, value] : flagsInEffect(model))
-    if (!value.empty())
-      words.insert(words.end(), {name, value});
+    words.push_back(value.empty() ? name : (Twine(name) + " " + value).str());
   for (onnx::StringStringEntryProto &entry : *exported.mutable_metadata_props())
     if (entry.key() == kImageOptionsKey)
-      entry.set_value(join(words, " "));
+      return entry.set_value(join(words, " "));
+  if (HubSource::of(*model.file) &&
+      flagsOfRun(model).count("--normalize") > 0) {
+    onnx::StringStringEntryProto *entry = exported.add_metadata_props();
+    entry->set_key(kImageOptionsKey);
+    entry->set_value(join(words, " "));
+  }
 }
 
 bool adaptImageProcessor(Json &settings, const TrainedModel &model) {
   std::optional<Preprocessing> steps = Preprocessing::of(model);
   if (!steps)
     return false;
-  // Most classes of processors cannot resize to one size and crop to another.
-  // BiT's has just the steps of a run.
-  if (!settings.is_object() || flagsOfRun(model).count("--resize") > 0) {
-    settings = {{"image_processor_type", "BitImageProcessor"},
-                {"do_convert_rgb", steps->mean.size() == 3},
-                {"do_resize", true},
-                {"do_center_crop", true}};
-    settings["crop_size"] = {{"height", steps->height},
-                             {"width", steps->width}};
-    if (steps->resize.size() == 1)
-      settings["size"]["shortest_edge"] = steps->resize[0];
-    else
-      settings["size"] = {{"height", steps->resize[0]},
-                          {"width", steps->resize[1]}};
-  }
+  const bool wasBgr = flagsOfModel(model).count("--bgr") > 0;
+  if (!settings.is_object() || flagsOfRun(model).count("--resize") > 0 ||
+      (isOfMobileVit(settings) ? !steps->onlyRescales()
+                               : steps->isBgr != wasBgr))
+    settings = processorFor(*steps);
   constexpr int kPillowBilinear = 2, kPillowBicubic = 3;
   settings["resample"] = steps->isBicubic ? kPillowBicubic : kPillowBilinear;
   settings["do_rescale"] = true;
+  if (isOfMobileVit(settings)) {
+    settings["rescale_factor"] = 1 / (255 * steps->deviation.front());
+    settings["do_normalize"] = false;
+    settings["do_flip_channel_order"] = steps->isBgr;
+    return true;
+  }
   settings["rescale_factor"] = 1.0 / 255;
   settings["do_normalize"] = true;
   settings["image_mean"] = steps->mean;
   settings["image_std"] = steps->deviation;
-  // The mean and the deviation have the first two in them.
-  for (const char *key :
-       {"include_top", "rescale_offset", "do_flip_channel_order"})
+  // The mean and the deviation have these in them.
+  for (const char *key : {"include_top", "rescale_offset"})
     if (settings.contains(key))
       settings[key] = false;
   return true;
@@ -173,7 +216,10 @@ void adaptTimmConfig(Json &config, const TrainedModel &model) {
 }
 
 void noteColourOrder(const TrainedModel &model, Reporter &reporter) {
-  if (flagsOfRun(model).count("--bgr") > 0)
+  const std::optional<HubSource> source = HubSource::of(*model.file);
+  if (Json config; source && !parseJson(source->config, config) &&
+                   config.contains("architecture") &&
+                   flagsInEffect(model).count("--bgr") > 0)
     reporter.finding("the run had --bgr, so reverse the colours of what the "
                      "result's preprocessor gives");
 }

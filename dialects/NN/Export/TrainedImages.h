@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A run's --resize, --interpolation and --normalize replace the model's own
-// preprocessing. The result has to prepare pictures as the run's evaluation
+// A run's --resize, --interpolation, --normalize and --bgr replace the model's
+// own preprocessing. The result has to prepare pictures as the run's evaluation
 // did.
 //
 //===----------------------------------------------------------------------===//
@@ -20,7 +20,7 @@
 namespace partita::nn::importer {
 
 /// Makes the run's options the defaults of further training, if `exported` has
-/// such defaults.
+/// such defaults or is of a pretrained model that lacks them.
 void recordImageOptions(::onnx::ModelProto &exported,
                         const TrainedModel &model);
 
@@ -32,7 +32,7 @@ bool adaptImageProcessor(Json &settings, const TrainedModel &model);
 /// Writes them into the config.json of a model of timm.
 void adaptTimmConfig(Json &config, const TrainedModel &model);
 
-/// Reminds the user of --bgr, for which these settings have no key.
+/// Reminds the user of --bgr, for which timm has no setting.
 void noteColourOrder(const TrainedModel &model, Reporter &reporter);
 
 } // namespace partita::nn::importer

@@ -32,6 +32,21 @@ bool Job::identifiesWeights() const {
          !options.keepBest.empty();
 }
 
+/// Refuses pixels from 0 to 1 that the user has not chosen, unless they are
+/// likely to suit the model.
+static void checkPlainPixels(const Program &program, const std::string &data) {
+  if (!settingOf(program, kDividesPixelsSetting).empty())
+    throw Error("the model divides its pixels by 255, and those of " + data +
+                " would be divided twice; pass --normalize 0..255, or "
+                "--normalize 0..1 if that is meant");
+  if (!settingOf(program, kLacksProcessorSetting).empty())
+    throw Error("the model has no image processor that says how it takes the "
+                "pixels of " +
+                data +
+                "; pass --normalize, such as imagenet, or 0/1 for pixels from "
+                "0 to 1, or add its preprocessor_config.json and export again");
+}
+
 void Job::openInputs(const std::string &serverName,
                      const VariableFilter &needs) {
   if (checkpoints.resumed)
@@ -68,12 +83,8 @@ void Job::openInputs(const std::string &serverName,
                               server);
     // A run that has begun so goes on.
     if (training.scalesPixels && training.pixels.mean.empty() &&
-        !checkpoints.resumed &&
-        !settingOf(program, kDividesPixelsSetting).empty())
-      throw Error("the model divides its pixels by 255, and those of " +
-                  training.name +
-                  " would be divided twice; pass --normalize 0..255, or "
-                  "--normalize 0..1 if that is meant");
+        !checkpoints.resumed)
+      checkPlainPixels(program, training.name);
   }
   if (options.evaluates() || !options.predict.empty()) {
     // The best step is told by the subset val of --data, if it has one.

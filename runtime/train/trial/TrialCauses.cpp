@@ -76,9 +76,12 @@ partita::listPixelRemedies(RankContext &run, const TrialBatches &batches) {
     return {};
   const PixelFormat &used = batches.data.pixels;
   const bool hasColours = coloursOf(input->tensor) == 3;
+  // No flag undoes the order that the model states.
+  const bool mayReorder = hasColours && !(batches.data.scalesPixels &&
+                                          ownPixelsOf(batches.program).isBgr);
   const std::string otherOrder = used.isBgr ? "no --bgr" : "--bgr";
   std::vector<PixelRemedy> remedies;
-  if (hasColours)
+  if (mayReorder)
     remedies.push_back(
         {otherOrder, {used.mean, used.deviation, !used.isBgr}, true});
   if (input->tensor.type != DType::f32 && input->tensor.type != DType::f64)
@@ -101,7 +104,7 @@ partita::listPixelRemedies(RankContext &run, const TrialBatches &batches) {
     std::string flags = "--normalize " + value;
     remedies.push_back({flags, format, isUsual});
     format.isBgr = !used.isBgr;
-    if (hasColours)
+    if (mayReorder)
       remedies.push_back(
           {flags.append(" and ").append(otherOrder), format, false});
   }

@@ -185,9 +185,13 @@ void Importer::recordSettings() {
   if (StringRef tokenizer = metadataOf(file.getModel(), "partita.tokenizer");
       !tokenizer.empty())
     addSetting(*module, "tokenizer", tokenizer);
-  if (std::optional<HubSource> source = HubSource::of(file);
-      source && !source->modelType().empty())
+  const std::optional<HubSource> source = HubSource::of(file);
+  if (source && !source->modelType().empty())
     addSetting(*module, kModelTypeSetting, source->modelType());
+  if (source && metadataOf(file.getModel(), "partita.image_options").empty() &&
+      any_of(file.getModel().graph().input(),
+             [](const auto &input) { return input.name() == "pixel_values"; }))
+    addSetting(*module, kLacksProcessorSetting, "yes");
   if (options.batchNorm)
     addSetting(*module, "--batch-norm", stringifyEnum(*options.batchNorm));
   if (options.dropout != DropoutMode::asFile)

@@ -143,22 +143,10 @@ def _train(request: TrainRequest) -> NoReturn:
 def _check_step(
     own: argparse.Namespace, model: Path, data: Path, options: Mapping[str, Any]
 ) -> None:
-    """Stops a new run whose graph or pixels are not those of the model."""
+    """Stops a new run whose graph is not that of the model."""
     import onnx
 
-    exported = onnx.load(model, load_external_data=False)
-    entries = exported.metadata_props
-    if (
-        any(each.name == "pixel_values" for each in exported.graph.input)
-        and all(each.key != "partita.image_options" for each in entries)
-        and "normalize" not in options
-        and _has_raw_pixels(data)
-    ):
-        raise InputError(
-            f"'{own.model}' has no image processor that says how it takes "
-            "pixels; pass --normalize, such as imagenet, or 0/1 for pixels "
-            "from 0 to 1, or add its preprocessor_config.json"
-        )
+    entries = onnx.load(model, load_external_data=False).metadata_props
     for entry in () if own.no_strict else entries:
         if entry.key == "partita.omissions":
             first = json.loads(entry.value)[0]
@@ -169,13 +157,6 @@ def _check_step(
         loss, batch = options.get("loss", ""), int(options["batch"])
         cache = options.get("cache_dir")
         print(rehearse_pretrained(own, model, data, loss, batch, cache))
-
-
-def _has_raw_pixels(folder: Path) -> bool:
-    """False if the user has prepared the pixels, as arrays of floats."""
-    arrays = (np.load(x, mmap_mode="r") for x in folder.rglob("*.npy"))
-    pixels = next((each for each in arrays if each.ndim >= 3), None)
-    return pixels is None or pixels.dtype == np.uint8
 
 
 def _complete(request: TrainRequest, has_data: bool) -> dict[str, Any]:

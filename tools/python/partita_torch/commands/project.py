@@ -272,6 +272,10 @@ class Project:
             *filter(None, [flags.max_images, flags.train_vision]),
         ]
         rules = ["merged"] if has_adapter_on_hub(flags.model) else []
+        # Earlier exports lack the order of colours, for example.
+        processor = hub.find_file(flags.model, "preprocessor_config.json")
+        if processor and not flags.max_images:
+            rules.append("measured")
         folder, loss = self._provide("model", inputs, make, rules)
         return folder / f"{name}.onnx", loss
 
