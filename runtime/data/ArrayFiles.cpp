@@ -22,7 +22,7 @@ constexpr std::size_t kMostArrayFiles = 20000;
 constexpr std::size_t kDeepestArrayFolder = 2;
 
 bool isArraySuffix(const std::string &suffix) {
-  return isOneOf(suffix, {".npy", ".npz", ".safetensors", ".bin"});
+  return isOneOf(suffix, kArraySuffixes);
 }
 
 bool isShardWord(const std::string &word) {
@@ -123,9 +123,11 @@ void ArrayFiles::addFolder(const NameList &folders) {
     path = joinPath(path, folder);
   FolderListing listing(path);
   for (const std::string &file : listing.files)
-    if (isPlain ? suffixOf(file) == ".npy" : isArraySuffix(suffixOf(file)))
+    if (isPlain ? suffixOf(file) == ".npy" : isArraySuffix(suffixOf(file))) {
+      request.noteArrays(path, suffixOf(file));
       addFile(joinPath(path, file), folders,
               std::filesystem::path(file).stem());
+    }
   if (isPlain || folders.size() == kDeepestArrayFolder)
     return;
   for (const std::string &folder : listing.folders) {

@@ -11,6 +11,8 @@
 #include "data/PixelFormat.h"
 #include "partita/program.h"
 
+#include <set>
+
 #include <map>
 
 namespace partita {
@@ -42,6 +44,13 @@ struct DatasetName {
 
   /// Returns nothing for the path of a file or a directory.
   static std::optional<DatasetName> parse(const std::string &path);
+};
+
+/// Where the readers have found the files of a data set.
+struct DataPlaces {
+  /// These have the suffixes that are taken in each folder. Those of `trees`
+  /// are also taken in all folders below.
+  std::map<std::string, std::set<std::string>> folders, trees;
 };
 
 struct DataOptions {
@@ -77,6 +86,9 @@ struct DataOptions {
   int threads = 0;
   /// Processes of each host that run a Dataset; absent: by the number of cores.
   std::optional<int> workers;
+
+  /// If set, the readers add to this.
+  DataPlaces *places = nullptr;
 
   /// Returns those of the two paths that name a Dataset, each once.
   std::vector<std::string> datasets() const;

@@ -9,6 +9,7 @@
 #define PARTITA_RUNTIME_DATA_DATAREQUEST_H
 
 #include "data/DataOptions.h"
+#include "data/FileNames.h"
 #include "data/Labels.h"
 #include "data/Preferences.h"
 
@@ -51,6 +52,21 @@ struct DataRequest {
     if (options.images.pad > 0 &&
         options.images.crop != ImageOptions::Crop::random)
       throw Error("--pad needs --crop random");
+  }
+
+  /// Notes in `options.places` that pictures are taken from a folder, which
+  /// `isTree` if also from those below it.
+  void notePictures(const std::string &folder, bool isTree) const {
+    if (!options.places)
+      return;
+    auto &suffixes =
+        (isTree ? options.places->trees : options.places->folders)[folder];
+    suffixes.insert(kImageSuffixes.begin(), kImageSuffixes.end());
+  }
+  /// Notes there that the files with this suffix are taken from a folder.
+  void noteArrays(const std::string &folder, const std::string &suffix) const {
+    if (options.places)
+      options.places->folders[folder].insert(suffix);
   }
 
   /// Whether an input is read if the data has it, and whether it must.

@@ -7,6 +7,7 @@
 
 #include "data/Description.h"
 
+#include "data/FileNames.h"
 #include "io/File.h"
 #include "io/Json.h"
 #include "io/TrainingNotes.h"
@@ -47,7 +48,7 @@ static bool readSmallJson(const std::string &path, Json &json) {
 
 void partita::checkTokenizer(const DataRequest &request,
                              const std::string &arrayFile) {
-  std::string path = findBeside(request, arrayFile, "tokenized.json");
+  std::string path = findBeside(request, arrayFile, kTokenizedFile);
   Json json;
   if (path.empty() || !readSmallJson(path, json))
     return;
@@ -73,13 +74,13 @@ void partita::readDescription(const DataRequest &request,
         data.description[key] = dumpJson(json);
     } else if (std::filesystem::exists(
                    std::filesystem::path(path).replace_filename(
-                       "tokenized.json"))) {
+                       kTokenizedFile))) {
       // In any other folder, the file may be the user's own.
       throw Error("'" + path +
                   "' is damaged, and the trained model needs its settings; run "
                   "partita-torch tokenize again, or remove the file");
     }
   };
-  read(kClassesNote, "classes.json", isListOfNames);
-  read(kChatNote, "chat.json", describesChats);
+  read(kClassesNote, kClassesFile, isListOfNames);
+  read(kChatNote, kChatFile, describesChats);
 }

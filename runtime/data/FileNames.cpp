@@ -24,8 +24,7 @@ FolderListing::FolderListing(const std::string &path) {
   for (std::filesystem::directory_iterator entry(path, error), end;
        !error && entry != end; entry.increment(error)) {
     std::string name = entry->path().filename();
-    if (name[0] != '.' &&
-        !isOneOf(name, {"__MACOSX", "__pycache__", "lost+found", "@eaDir"}))
+    if (name[0] != '.' && !isOneOf(name, kUnlistedNames))
       (entry->is_directory(ignored) ? folders : files).push_back(name);
   }
   if (error)
@@ -45,13 +44,11 @@ std::string partita::suffixOf(const std::string &path) {
 }
 
 bool partita::isImageName(const std::string &file) {
-  return isOneOf(suffixOf(file), {".jpg", ".jpeg", ".jpe", ".jfif", ".png"});
+  return isOneOf(suffixOf(file), kImageSuffixes);
 }
 
 bool partita::isOtherPictureName(const std::string &file) {
-  return isOneOf(suffixOf(file),
-                 {".avif", ".bmp", ".gif", ".heic", ".heif", ".jp2", ".jxl",
-                  ".pbm", ".pgm", ".pnm", ".ppm", ".tif", ".tiff", ".webp"});
+  return isOneOf(suffixOf(file), kOtherPictureSuffixes);
 }
 
 void partita::refuseOtherPictures(const std::string &folder,

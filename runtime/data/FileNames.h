@@ -16,6 +16,26 @@ namespace partita {
 
 using NameList = std::vector<std::string>;
 
+/// These tables have all that the readers look at in a folder of data. The
+/// launcher compares nothing else with a host's data, so a new format belongs
+/// here.
+inline constexpr std::initializer_list<const char *>
+    kArraySuffixes = {".npy", ".npz", ".safetensors", ".bin"},
+    kImageSuffixes = {".jpg", ".jpeg", ".jpe", ".jfif", ".png"},
+    kOtherPictureSuffixes = {".avif", ".bmp", ".gif",  ".heic", ".heif",
+                             ".jp2",  ".jxl", ".pbm",  ".pgm",  ".pnm",
+                             ".ppm",  ".tif", ".tiff", ".webp"};
+inline constexpr char kTokenizedFile[] = "tokenized.json",
+                      kClassesFile[] = "classes.json",
+                      kChatFile[] = "chat.json",
+                      kMaskingFile[] = "masking.json";
+inline constexpr std::initializer_list<const char *> kDescriptionFiles = {
+    kTokenizedFile, kClassesFile, kChatFile, kMaskingFile};
+
+/// Archivers and file systems make entries of these names.
+inline constexpr std::initializer_list<const char *> kUnlistedNames = {
+    "__MACOSX", "__pycache__", "lost+found", "@eaDir"};
+
 /// The entries of a directory in byte order, without hidden ones and those of
 /// archivers and file systems. Links are followed.
 struct FolderListing {

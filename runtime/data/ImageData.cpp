@@ -54,8 +54,10 @@ std::optional<ImageFolder> trainingTreeOf(const DataRequest &request) {
       if (isFolder(path))
         if (ImageFolder tree(path, /*isHeldOut=*/false,
                              request.options.sortsClasses);
-            !tree.classes().empty())
+            !tree.classes().empty()) {
+          request.notePictures(tree.root(), /*isTree=*/true);
           return tree;
+        }
   return std::nullopt;
 }
 
@@ -125,6 +127,7 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
       request.path(), request.isHeldOut(), request.options.sortsClasses);
   if (folder->size() == 0)
     return false;
+  request.notePictures(folder->root(), /*isTree=*/true);
   data.samples = folder->size();
   data.name = "'" + folder->root() + "'";
   data.notes = folder->notes();

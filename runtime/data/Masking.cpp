@@ -7,6 +7,7 @@
 
 #include "data/Masking.h"
 
+#include "data/FileNames.h"
 #include "data/Purposes.h"
 #include "data/Sequences.h"
 #include "io/ArrayView.h"
@@ -25,8 +26,6 @@
 using namespace partita;
 
 namespace {
-
-constexpr const char *kMaskingFile = "masking.json";
 
 /// The ignore index of a model whose own loss names none.
 constexpr std::int64_t kUsualIgnoreIndex = -100;

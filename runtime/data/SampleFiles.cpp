@@ -82,6 +82,10 @@ static std::vector<SampleFolder> findIn(const DataRequest &request,
     if (arrays.empty() && pictures.empty())
       return {};
     bool holdsPictures = arrays.empty();
+    if (holdsPictures)
+      request.notePictures(path, /*isTree=*/false);
+    else
+      request.noteArrays(path, ".npy");
     found.insert(
         &input == leadingInputOf(program) ? found.begin() : found.end(),
         {&input, path, holdsPictures ? pictures : arrays, holdsPictures});

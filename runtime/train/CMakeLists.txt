@@ -21,6 +21,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   callbacks/ReplicaChecks.cpp
   callbacks/StepMetrics.cpp
   callbacks/TraceFile.cpp
+  job/DataListing.cpp
   job/FaultReport.cpp
   job/HostMemory.cpp
   job/Identity.cpp

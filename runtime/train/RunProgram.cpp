@@ -17,6 +17,7 @@
 #include "base/Signals.h"
 #include "train/RankRun.h"
 #include "train/Supervisor.h"
+#include "train/job/DataListing.h"
 #include "train/job/MissingEntries.h"
 #include "train/start/LinkCheck.h"
 
@@ -242,6 +243,11 @@ int partita::runProgramOn(int argc, char **argv, const Entries &entries,
       return 0;
     }
     entries.check();
+    if (options.listsData) {
+      if (speaks)
+        std::printf("%s\n", listData(entries, options).c_str());
+      return 0;
+    }
     if (options.listsReplicas) {
       for (int rank = 0; speaks && rank < program.ranks(); ++rank)
         std::printf("%d\n", replicaOf(program, rank));

@@ -7,6 +7,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Hosts/Gpus.cpp
   Hosts/HostFacts.cpp
   Hosts/HostFolder.cpp
+  Hosts/InputFiles.cpp
   Hosts/Libraries.cpp
   Hosts/Network.cpp
   Hosts/Placement.cpp
@@ -35,6 +36,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Run/Flags.cpp
   Run/OpenChoices.cpp
   Run/OutsideFolder.cpp
+  Run/Privacy.cpp
   Run/ProgramCache.cpp
   Run/ReplicaSettings.cpp
   Run/RunControl.cpp

@@ -35,6 +35,7 @@
 #include "tools/check/Check.h"
 #include "tools/frontend/Version.h"
 #include "tools/launcher/Run/OpenChoices.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "tools/reports/Plans/PlanReport.h"
 #include "tools/reports/Steps/WaitingAdvice.h"
 #include "llvm/ADT/ScopeExit.h"
@@ -502,7 +503,7 @@ int Compilation::writeProgram() {
   llvm::SmallString<128> scratch;
   if (isDevice(output)) {
     if (std::error_code error =
-            llvm::sys::fs::createUniqueDirectory("partita-source", scratch))
+            launch::makeTemporaryFolder("partita-source", scratch))
       return fail("cannot create a temporary directory: " + error.message());
     directory = (scratch + "/train.src").str();
   }

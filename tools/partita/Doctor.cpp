@@ -17,6 +17,7 @@
 #include "tools/doctor/Trials.h"
 #include "tools/frontend/Version.h"
 #include "tools/launcher/Hosts/GpuAdvice.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
@@ -353,7 +354,7 @@ int runDoctor(const Words &words) {
   }
   llvm::SmallString<128> folder;
   if (std::error_code error =
-          llvm::sys::fs::createUniqueDirectory("partita-doctor", folder))
+          launch::makeTemporaryFolder("partita-doctor", folder))
     return fail("cannot create a temporary directory: " + error.message());
   auto remove = llvm::make_scope_exit([&] {
     llvm::consumeError(

@@ -8,6 +8,7 @@
 #include "LintTrial.h"
 #include "LintCommand.h"
 #include "dialects/NN/IR/AbsentValues.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
 
@@ -69,7 +70,7 @@ launch::DataTrial tryOnData(const Words &words) {
   if (!line.readQuietly(words))
     return {"no; the options do not fit together"};
   if (const std::error_code error =
-          llvm::sys::fs::createUniqueDirectory("partita-lint", folder))
+          launch::makeTemporaryFolder("partita-lint", folder))
     return {"no; cannot create a temporary directory: " + error.message()};
   const auto remove = llvm::make_scope_exit(
       [&] { (void)llvm::sys::fs::remove_directories(folder); });

@@ -23,6 +23,7 @@
 #include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "tools/launcher/Hosts/Survey.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "tools/profile/ModelPasses.h"
 #include "tools/profile/SharedBuild.h"
 #include "tools/reports/Writers/Printer.h"
@@ -95,8 +96,8 @@ public:
   /// Creates it with the source; false after printing an error.
   bool create(const std::string &source, bool isCuda) {
     if (path.empty()) {
-      if (auto code = llvm::sys::fs::createUniqueDirectory("partita-profile",
-                                                           temporary)) {
+      if (auto code =
+              launch::makeTemporaryFolder("partita-profile", temporary)) {
         fail("cannot create a temporary directory: " + code.message());
         return false;
       }

@@ -6,27 +6,16 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/profile/SharedBuild.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "tools/launcher/Run/ProgramCache.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
-#include "llvm/Support/Path.h"
 #include <unistd.h>
 
 namespace partita::profile {
 
 namespace fs = std::filesystem;
-
-/// "" where the user has no cache.
-static std::string cacheOfProfilers() {
-  llvm::SmallString<128> cache;
-  if (!llvm::sys::path::cache_directory(cache))
-    return "";
-  cache += "/partita/profilers";
-  std::error_code ignored;
-  fs::create_directories(cache.c_str(), ignored);
-  return access(cache.c_str(), W_OK) == 0 ? cache.c_str() : "";
-}
 
 static void evictOldFiles(const std::string &cache) {
   auto old = fs::file_time_type::clock::now() - std::chrono::hours(30 * 24);
@@ -39,9 +28,11 @@ static void evictOldFiles(const std::string &cache) {
 llvm::Expected<std::string> buildShared(const std::string &directory,
                                         const std::string &source,
                                         const codegen::BuildOptions &build) {
-  std::string cache = cacheOfProfilers();
+  std::string cache;
   launch::CacheKey key;
   try {
+    cache = launch::openUserCache("profilers",
+                                  "set XDG_CACHE_HOME to a folder of your own");
     key.add(launch::Flags{
         {{"source", source}, {"--arch", llvm::join(build.archs, ",")}}});
     key.add(build);

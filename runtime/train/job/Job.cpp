@@ -89,8 +89,7 @@ void Job::openInputs(const std::string &serverName,
   if (options.evaluates() || !options.predict.empty()) {
     // The best step is told by the subset val of --data, if it has one.
     DataOptions &source = evaluationOptions = options.data;
-    bool choosesBlindly = options.tracksBest() && source.evalPath.empty() &&
-                          source.validationSplit == 0;
+    const bool choosesBlindly = options.choosesBlindly();
     if (choosesBlindly && options.predict.empty() && !server)
       source.evalPath = source.path;
     evaluation = openForEntries(

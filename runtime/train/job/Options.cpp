@@ -323,6 +323,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
     line.toggle("--list-replicas",
                 "print the replica of each rank, instead of training",
                 o.listsReplicas);
+    line.toggle("--list-data",
+                "print the folders and suffixes of the files that the run "
+                "reads as data, instead of training",
+                o.listsData);
   }
   line.number(
       "--watchdog", "SECONDS",
@@ -578,7 +582,8 @@ Options partita::parseOptions(int argc, const char *const *argv,
   if (!outcome.error.empty())
     throw UsageError(outcome.error);
   options.help = outcome.output;
-  if (!options.help.empty() || options.libraries || options.listsReplicas)
+  if (!options.help.empty() || options.libraries || options.listsReplicas ||
+      options.listsData)
     return options;
   if (options.selfCheck) {
     checkAgainstProgram(options, program);

@@ -137,6 +137,8 @@ struct Options {
   bool libraries = false;
   /// Prints the replica of each rank in place of a run.
   bool listsReplicas = false;
+  /// Prints where the files of the data lie in place of a run.
+  bool listsData = false;
   /// A restart with a new plan costs this many seconds beside loading. If that
   /// is positive, the run stops once a lasting imbalance has cost as much.
   double rebalanceCost = 0;
@@ -159,6 +161,10 @@ struct Options {
            (data.validationSplit > 0 && trains());
   }
   bool tracksBest() const { return !keepBest.empty() || patience > 0; }
+  /// True if the best step is tracked, and no option names held-out data.
+  bool choosesBlindly() const {
+    return tracksBest() && data.evalPath.empty() && data.validationSplit == 0;
+  }
   bool predictsToFile() const {
     return predict.size() > 4 && predict.substr(predict.size() - 4) == ".npy";
   }

@@ -12,6 +12,7 @@
 #include "runtime/text/Quantity.h"
 #include "tools/launcher/Jobs/DetachedProcess.h"
 #include "tools/launcher/Jobs/OpenMpi.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/SaveAndRestore.h"
 #include <arpa/inet.h>
@@ -86,7 +87,10 @@ Connection::Connection(std::string host, const RemoteOptions &options,
     throw Error("host " + name + ": ssh failed: " + *said);
   if (isLocal) {
     directory = run.localRanks() + "-" + name;
-    makeFolder(directory);
+    // Users who take turns in a run cannot enter each other's.
+    if (isForeign(directory))
+      directory += "-" + userName();
+    makePrivateFolder(directory);
   } else if (purpose == Purpose::visit) {
     // Only a login that works can tell that the directory is gone.
     std::string found = ask("printf :; " + folder.visiting());
@@ -107,6 +111,22 @@ Connection::Connection(std::string host, const RemoteOptions &options,
   numConnections = 1;
   attempts = 0;
   startHeartbeat();
+}
+
+Connection::~Connection() {
+  // No callback runs here, since a signal is often why the launcher ends.
+  constexpr double kMostSeconds = 5;
+  if (farewell.empty() || isLost)
+    return;
+  try {
+    Process process(shell(farewell), {/*captures=*/true});
+    for (auto start = std::chrono::steady_clock::now();
+         !process.poll() && secondsSince(start) < kMostSeconds;)
+      sleepBriefly();
+  } catch (const std::exception &) {
+    // The host is then left as a lost one is.
+    return;
+  }
 }
 
 Words Connection::shell(const std::string &script) const {
@@ -257,7 +277,9 @@ bool Connection::hasSame(const std::string &path, const Words &flags) {
                   "--out-format=" + kReply + "%i", path, name + ":./"});
     std::string changes =
         complete(rsync(std::filesystem::path(path).parent_path(), words));
+    // Even an empty folder may count, as a class of pictures.
     return !llvm::StringRef(changes).contains(kReply + "<") &&
+           !llvm::StringRef(changes).contains(kReply + "cd") &&
            !llvm::StringRef(changes).contains("*deleting");
   };
   // Equal sizes and times save reading the files.

@@ -45,6 +45,7 @@ public:
   Connection(std::string name, const RemoteOptions &options,
              const RunDirectory &run, std::function<void()> meanwhile,
              Purpose purpose = Purpose::work);
+  ~Connection();
 
   /// Runs a shell script in the working directory.
   void run(const std::string &script);
@@ -109,6 +110,9 @@ public:
   std::string directory;
   /// Whether the inputs of the run have been put there.
   bool hasInputs = false;
+  /// The destructor runs this script in the working directory, unless the host
+  /// is lost.
+  std::string farewell;
   /// This is called before the host counts as lost, and may forgive its
   /// silence.
   std::function<void()> onTimeout = [] {};

@@ -15,20 +15,33 @@ namespace partita::launch {
 
 /// These shell functions are part of every script:
 ///
-///   is_of DIR ID      tests whether the mark in DIR has this id.
+///   is_mine DIR       tests whether DIR has the owner of this user's files.
+///   is_of DIR ID      tests that, and whether the mark in DIR has this id.
 ///   is_unmarked DIR   tests for a working directory of version 0.4.0 or older.
-///   enter DIR         enters DIR, writes the run's mark, and prints the path.
+///   enter DIR         closes and enters DIR, marks it, and prints its path.
 ///
 /// An unmarked directory is recognized by its script "run", or after the end of
 /// a run by the DiLoCo state in "sites". `enter` renames the new mark into
 /// place, so that a full disk does not destroy the old one.
 static constexpr char kFolderFunctions[] = R"sh(
-is_of() { [ -n "$2" ] && [ "$(head -n 1 -- "$1/.owner" 2>/dev/null)" = "$2" ]; }
+is_mine() {
+  [ -O "$1" ] && return
+  trial=$(mktemp -- "$1/.partita-XXXXXX" 2>/dev/null) || return
+  set -- $(stat -L -c %u -- "$1" "$trial"); rm -f -- "$trial"
+  [ "$1" = "$2" ]
+}
+require_mine() {
+  is_mine "$1" || { echo "the folder $1 belongs to another account"; return 1; }
+}
+is_of() {
+  [ -n "$2" ] && [ "$(head -n 1 -- "$1/.owner" 2>/dev/null)" = "$2" ] && is_mine "$1"
+}
 is_unmarked() {
   [ ! -e "$1/.owner" ] && [ -O "$1" ] && { [ -f "$1/run" ] || [ -d "$1/sites" ]; }
 }
 enter() {
-  CDPATH= cd -- "$1" || return
+  CDPATH= cd -- "$1" && require_mine "$PWD" || return
+  chmod go= . 2>/dev/null
   [ "$(cat .owner 2>/dev/null)" = "$mark" ] ||
     { printf '%s\n' "$mark" >.owner.new && mv .owner.new .owner; } 2>/dev/null ||
     is_of . "$id" || { echo "cannot write to $PWD"; return 1; }
@@ -41,7 +54,7 @@ HostFolder::HostFolder(const DirectoryIdentity &run, std::string host,
     : run(run), host(std::move(host)),
       root(root.empty() ? "\"${XDG_CACHE_HOME:-$HOME/.cache}\"/partita/runs"
                         : shellQuote(root)),
-      recorded(std::move(recorded)) {}
+      recorded(std::move(recorded)), isRootNamed(!root.empty()) {}
 
 static std::string withoutNewline(const std::string &mark) {
   return shellQuote(llvm::StringRef(mark).rtrim('\n').str());
@@ -60,8 +73,12 @@ std::string HostFolder::preamble() const {
 }
 
 std::string HostFolder::entering() const {
-  std::string script =
-      preamble() + "if has_recorded; then enter \"$recorded\"\n";
+  std::string script = preamble() + "if ";
+  // A --remote-dir may be shared on purpose.
+  if (!isRootNamed)
+    script += R"sh(! { mkdir -p -- "$root" && require_mine "$root"; }; then :
+elif chmod go= -- "$root" 2>/dev/null; )sh";
+  script += "has_recorded; then enter \"$recorded\"\n";
   // A job of version 0.4.0 or older may have recorded no path, so its directory
   // is also looked for under its old name.
   if (!run.unmarkedStem.empty())

@@ -51,6 +51,7 @@ private:
   const DirectoryIdentity &run;
   /// `root` is already quoted for the shell, and the other two are not.
   const std::string host, root, recorded;
+  const bool isRootNamed;
 };
 
 } // namespace partita::launch

@@ -29,8 +29,9 @@ cache=${PWD%/*}/libraries
 /// checksum. For a file that is missing it prints the name, and how many bytes
 /// an interrupted copy has left. Files that no run has used for a month go.
 constexpr char kLinkFiles[] = R"sh(
-mkdir -p "$cache" shipped && cd shipped &&
+(umask 077; mkdir -p "$cache" shipped) && cd shipped &&
   mkdir -p bin etc glibc lib openmpi pmix prte share || exit
+chmod go= "$cache" 2>/dev/null
 is_sound() { [ -f "$1" ] && [ "$(sha256sum < "$1")" = "$sum  -" ]; }
 while read -r sum name path; do
   if is_sound "$cache/$sum"; then

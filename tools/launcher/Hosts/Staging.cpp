@@ -15,21 +15,8 @@ namespace partita::launch {
 
 namespace fs = std::filesystem;
 
-/// Returns the bytes of a file, or of all below a directory but `except`.
-static double bytesOf(const fs::path &path, const fs::path &except) {
-  std::error_code ignored;
-  if (!fs::is_directory(path))
-    return fs::is_regular_file(path) ? double(fs::file_size(path)) : 0;
-  double bytes = 0;
-  for (fs::recursive_directory_iterator
-           each(path, fs::directory_options::skip_permission_denied),
-       end;
-       each != end; ++each)
-    if (each->path() == except)
-      each.disable_recursion_pending();
-    else if (each->is_regular_file(ignored))
-      bytes += double(each->file_size(ignored));
-  return bytes;
+static double bytesOf(const fs::path &file) {
+  return fs::is_regular_file(file) ? double(fs::file_size(file)) : 0;
 }
 
 /// Whether the ranks of a host read a file of pretrained weights. Those of a
@@ -105,28 +92,29 @@ void Staging::copyInput(Connection &host, const Flag &flag) {
   fs::path path = flag.value;
   std::string parent = "inputs/" + flag.name.substr(2);
   std::string staged = parent / path.filename(), quoted = shellQuote(staged);
-  // The run directory may lie in the data, as with --data . by default.
-  std::string filter = "--exclude=/" +
-                       fs::path(directory.path())
-                           .lexically_relative(path.parent_path())
-                           .string() +
-                       "/";
   if (staysAtSites(flag)) {
     path = findOwnData(host, flag);
     copied.set({flag.name, staged});
   }
+  // The host's own folder must agree in all that its readers might take.
   if (staysAtSites(flag) || host.isLocal || !fileExists(path) ||
-      host.hasSame(path, {filter})) {
+      host.hasSame(path, InputFiles(flag, directory.path()).filters())) {
     host.run("rm -rf " + parent + " && mkdir -p " + parent + " && ln -s " +
              shellQuote(path) + " " + quoted);
     return;
   }
   host.run("mkdir -p " + parent + " && if [ -L " + quoted + " ]; then rm " +
            quoted + "; fi");
-  host.requireRoom(bytesOf(path, directory.path()), "'" + flag.value + "'",
-                   {staged});
+  if (isFolder(path) && !std::exchange(hasAskedForPlaces, true))
+    places = findDataPlaces(directory.program(), flags);
+  const InputFiles files(flag, directory.path(), places);
+  Words filters = files.filters();
+  host.requireRoom(files.bytes(), "'" + flag.value + "'", {staged});
   training.say("copying", flag.value + " to " + host.name);
-  host.push({path}, parent, {"--delete", "--chmod=u+w", kKeepPartial, filter});
+  // An earlier release may have copied the whole folder.
+  llvm::append_values(filters, "--delete", "--delete-excluded", "--chmod=u+w",
+                      kKeepPartial);
+  host.push({path}, parent, filters);
   copied.set({flag.name, staged});
 }
 
@@ -137,7 +125,7 @@ void Staging::copyWeights(Connection &host, const HostSlots &slots) const {
            own = source / "weights.safetensors";
   std::vector<fs::path> missing;
   Words copies = {"train.src" / own.filename()};
-  double bytes = bytesOf(own, "");
+  double bytes = bytesOf(own);
   // Pretrained weights are large, and the host may have them or an earlier
   // copy.
   for (const auto &link : fs::directory_iterator(source)) {
@@ -153,7 +141,7 @@ void Staging::copyWeights(Connection &host, const HostSlots &slots) const {
              "; fi");
     missing.push_back(link.path());
     copies.push_back(copy);
-    bytes += bytesOf(link.path(), "");
+    bytes += bytesOf(link.path());
   }
   host.requireRoom(bytes, "the weights", copies);
   host.push({own}, "train.src", {"--checksum", "--chmod=u+w", kKeepPartial});

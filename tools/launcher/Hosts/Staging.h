@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_LAUNCHER_HOSTS_STAGING_H
 
 #include "tools/launcher/Hosts/Connection.h"
+#include "tools/launcher/Hosts/InputFiles.h"
 
 namespace partita::launch {
 
@@ -40,6 +41,8 @@ private:
   Flags flags;
   /// Inputs that some host has a copy of, by their path in working directories.
   Flags copied;
+  std::optional<DataPlaces> places;
+  bool hasAskedForPlaces = false;
 };
 
 } // namespace partita::launch

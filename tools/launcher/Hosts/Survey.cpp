@@ -11,6 +11,7 @@
 #include "runtime/io/File.h"
 #include "tools/launcher/Hosts/Cluster.h"
 #include "tools/launcher/Hosts/GpuAdvice.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
 #include <filesystem>
@@ -44,8 +45,7 @@ withScratch(llvm::function_ref<Result(const RunDirectory &)> visit) {
   SignalWatch watch;
   forgetScheduler();
   llvm::SmallString<128> scratch;
-  if (std::error_code error =
-          llvm::sys::fs::createUniqueDirectory("partita-survey", scratch))
+  if (std::error_code error = makeTemporaryFolder("partita-survey", scratch))
     return llvm::createStringError("cannot create a temporary directory: " +
                                    error.message());
   auto remove = llvm::make_scope_exit([&] {

@@ -12,6 +12,7 @@
 #include "runtime/io/Json.h"
 #include "tools/launcher/Jobs/Mirror.h"
 #include "tools/launcher/Jobs/SiteJobs.h"
+#include "tools/launcher/Run/Datasets.h"
 #include "tools/launcher/Run/OutsideFolder.h"
 #include "tools/launcher/Run/ReplicaSettings.h"
 #include "llvm/ADT/StringExtras.h"
@@ -271,6 +272,8 @@ void EarlierJob::takeUp(const Flags &flags) {
     return;
   takeUpJob(llvm::to_vector(llvm::make_pointer_range(hosts)), record, flags,
             run, options);
+  for (Connection &host : hosts)
+    removeDatasets(host);
   // The original may only have been renamed, and then needs these directories.
   if (!record.id.empty() && record.id != run.identity().self.id)
     for (const Connection &host : hosts)

@@ -67,7 +67,9 @@ void Mirror::begin(Flags &flags) {
         !isDevice(output.flag.value))
       host.push({output.flag.value}, output.remote);
     else if (output.flag.name == "--keep-best" && isFolder(output.flag.value))
-      host.push({output.flag.value + "/"}, output.remote);
+      // The folder may also have files of the user.
+      host.push({output.flag.value + "/"}, output.remote,
+                {std::string("--include=/") + kParametersFile, "--exclude=*"});
   writeFile(mark, identity());
   fetched = std::chrono::steady_clock::now();
 }

@@ -12,6 +12,7 @@
 #include "llvm/Support/Program.h"
 #include <filesystem>
 #include <nlohmann/json.hpp>
+#include <random>
 
 namespace partita::launch {
 
@@ -20,7 +21,11 @@ void prepareDatasets(const Flags &flags) {
     if (!flag.isDataset())
       continue;
     if (std::string file = flag.file(); !fileExists(file))
-      throw Error(flag.name + ": '" + file + "' does not exist");
+      throw Error(flag.name + ": '" + file + "' does not exist" +
+                  (llvm::StringRef(file).ends_with("/datasets.pkl")
+                       ? "; partita_torch.train removes it when it ends, so "
+                         "resume such a run with its script"
+                       : ""));
     // A login shell of another host has not activated a virtual environment.
     if (auto python = llvm::sys::findProgramByName("python3"))
       setenv("PARTITA_PYTHON", std::filesystem::absolute(*python).c_str(),
@@ -30,7 +35,18 @@ void prepareDatasets(const Flags &flags) {
   }
 }
 
+void removeDatasets(Connection &host) { host.run("rm -rf datasets"); }
+
 void tryDatasets(Connection &host, const Flags &flags) {
+  if (llvm::none_of(flags, std::mem_fn(&Flag::isDataset)))
+    return;
+  // A host that returns gets its copies before its old connection ends, which
+  // must then leave them.
+  const std::string mark =
+      "datasets/.of-" + std::to_string(std::random_device()());
+  removeDatasets(host);
+  host.farewell = "[ ! -e " + mark + " ] || rm -rf datasets";
+  host.run("mkdir -p datasets && touch " + mark);
   DataOptions options;
   for (const Flag &flag : flags) {
     if (!flag.isDataset())
@@ -44,8 +60,6 @@ void tryDatasets(Connection &host, const Flags &flags) {
                       shellQuote(copy),
                   "cat " + shellQuote(file));
   }
-  if (options.datasets().empty())
-    return;
   std::string script;
   for (const char *name : {"PARTITA_PYTHON", "PARTITA_LAUNCH_DIR",
                            "PARTITA_APPENDED_PATH", "PYTHONPATH"})

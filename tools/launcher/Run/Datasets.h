@@ -18,8 +18,11 @@ void prepareDatasets(const Flags &flags);
 
 /// Gives another host the file of each Dataset, and has it make the first
 /// sample. Throws an `Error` that names the host if it lacks something for
-/// that.
+/// that. A pickle may hold samples and secrets, so the copies end with `host`.
 void tryDatasets(Connection &host, const Flags &flags);
+
+/// Removes the copies that a killed launcher has left.
+void removeDatasets(Connection &host);
 
 } // namespace partita::launch
 

@@ -14,6 +14,7 @@
 #include "passes/Analysis/Calibration/MachineWriter.h"
 #include "passes/Plan/Search/DilocoSearch.h"
 #include "runtime/io/File.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
@@ -147,7 +148,7 @@ void ProgramCache::add(
   llvm::SmallString<8> suffix;
   llvm::sys::fs::createUniquePath(".%%%%%%", suffix, /*MakeAbsolute=*/false);
   std::string draft = entry + suffix.c_str();
-  makeFolder(draft);
+  makePrivateFolder(draft);
   std::error_code error;
   auto cleanup = llvm::make_scope_exit([&] { fs::remove_all(draft, error); });
   build(draft + "/train");
@@ -183,16 +184,28 @@ void ProgramCache::markChecked(const CacheKey &key,
       << gpuKinds;
 }
 
+/// Also true for the draft of an entry.
+static bool isEntry(const fs::path &path) {
+  return llvm::Regex("^[0-9a-f]{32}(\\.[0-9a-f]{6})?$")
+             .match(path.filename().string()) &&
+         isFolder(path / "train.src");
+}
+
+void ProgramCache::closeEntries() const {
+  std::error_code ignored;
+  for (const fs::path &path : fs::directory_iterator(directory, ignored))
+    if (isEntry(path) && !fs::is_symlink(path, ignored))
+      closeToOthers(path);
+}
+
 void ProgramCache::evict() const {
   constexpr size_t kKept = 8;
   // Younger entries may be in use by another run.
   auto old = fs::file_time_type::clock::now() - std::chrono::hours(24);
-  llvm::Regex isEntry("^[0-9a-f]{32}(\\.[0-9a-f]{6})?$");
   std::error_code ignored;
   std::vector<std::pair<fs::file_time_type, fs::path>> entries;
   for (const fs::directory_entry &entry : fs::directory_iterator(directory))
-    if (isEntry.match(entry.path().filename().string()) &&
-        isFolder(entry.path() / "train.src"))
+    if (isEntry(entry.path()))
       entries.emplace_back(entry.last_write_time(ignored), entry.path());
   llvm::sort(entries, std::greater<>());
   for (size_t i = kKept; i < entries.size(); ++i)

@@ -54,6 +54,9 @@ public:
   bool isChecked(const CacheKey &key, const std::string &gpuKinds) const;
   void markChecked(const CacheKey &key, const std::string &gpuKinds) const;
 
+  /// Releases up to 0.5.0 left the entries, which have weights, open to others.
+  void closeEntries() const;
+
 private:
   void evict() const;
 

@@ -10,6 +10,7 @@
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
 #include "tools/launcher/Jobs/EarlierJob.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/StringExtras.h"
 #include <nlohmann/json.hpp>
 
@@ -50,8 +51,13 @@ static bool withEarlierJob(
   std::optional<JobRecord> record = JobRecord::read(run);
   if (!record || !record->isOpen)
     return false;
-  if (remote.ssh.empty())
+  if (remote.ssh.empty()) {
+    for (const std::string &path : {run, joinPath(run, run_files::kPrivate),
+                                    RunDirectory::jobRecordOf(run)})
+      refuseForeign(path, "its job may still be running, so let that account "
+                          "repeat the command, or give your own --ssh");
     remote.ssh = record->ssh;
+  }
   RunDirectory directory(run);
   EarlierJob job(*record, directory, remote);
   if (!job.hasHosts())

@@ -21,6 +21,7 @@
 #include "tools/launcher/Jobs/Process.h"
 #include "tools/launcher/Run/Datasets.h"
 #include "tools/launcher/Run/OpenChoices.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "tools/launcher/Run/ProgramCache.h"
 #include "tools/launcher/Run/ReplicaSettings.h"
 #include "tools/launcher/Run/RunMachine.h"
@@ -28,7 +29,6 @@
 #include "tools/launcher/Run/Shortages.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/Path.h"
 #include <fstream>
 #include <nlohmann/json.hpp>
 #include <unistd.h>
@@ -43,16 +43,35 @@ namespace {
 /// The exit code of a run that the process of --callback has paused.
 constexpr int kPaused = 3;
 
-/// The user's cache, or one in the run where there is no writable home.
-std::string defaultCache(const RunDirectory &run) {
-  llvm::SmallString<128> cache;
-  std::error_code ignored;
-  if (llvm::sys::path::cache_directory(cache)) {
-    cache += "/partita/programs";
-    fs::create_directories(cache.c_str(), ignored);
+constexpr char kCacheAdvice[] =
+    "give a --cache-dir of your own, or name that cache with it if you trust "
+    "the account";
+
+/// Returns --cache-dir, or the user's cache, or one in the run where there is
+/// no writable home.
+std::string openCache(const Training &training, const RunDirectory &run) {
+  if (!training.cacheDirectory.empty()) {
+    // A folder that exists may serve other purposes, and keeps its mode.
+    std::string named = absolutePath(training.cacheDirectory);
+    if (!fileExists(named))
+      makePrivateFolder(named);
+    return named;
   }
-  return access(cache.c_str(), W_OK) == 0 ? cache.c_str()
-                                          : run.path() + "/.partita/programs";
+  std::string cache = openUserCache("programs", kCacheAdvice);
+  if (cache.empty()) {
+    cache = run.scripts() + "/programs";
+    refuseForeign(cache, kCacheAdvice);
+    makePrivateFolder(cache);
+  }
+  return cache;
+}
+
+/// The launcher executes the program and the scripts in a run directory.
+void refuseForeignRun(const std::string &run) {
+  for (const std::string &path : {run, joinPath(run, run_files::kPrivate),
+                                  joinPath(run, run_files::kProgram)})
+    refuseForeign(path, "give another --run-dir, or --run-dir '" + run +
+                            "' if you trust the account");
 }
 
 /// Reads the file of --status. All fields stay empty if a rank died or hung.
@@ -112,6 +131,11 @@ private:
     return flags.find(flag).value_or("");
   }
   void takeUpEarlierJob();
+  /// Lets the next plan count on the links as they are now.
+  void detectMachine() {
+    machine = std::make_unique<RunMachine>(training, *launcher, directory,
+                                           *fallbacks);
+  }
   /// Makes room for the run, and points its inputs to where they are then.
   void prepareStart();
   void recordOptions();
@@ -166,10 +190,11 @@ private:
 Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
     : training(training), flags(training.programFlags), build(training.build),
       directory(training.runDirectory), start(directory, flags),
-      cacheFolder(training.cacheDirectory.empty()
-                      ? defaultCache(directory)
-                      : absolutePath(training.cacheDirectory)) {
+      cacheFolder(openCache(training, directory)) {
   directory.requireFitness();
+  cache.closeEntries();
+  // Users who share a --cache-dir cannot read each other's entries.
+  inputs.add(Flags{{{"user", std::to_string(geteuid())}}});
   inputs.add(model);
   for (mlir::ModuleOp shape : training.furtherShapes)
     inputs.add(shape);
@@ -186,8 +211,7 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
       acceptStart();
   };
   fallbacks.emplace(training, launcher->detectedHosts(), cacheFolder);
-  machine =
-      std::make_unique<RunMachine>(training, *launcher, directory, *fallbacks);
+  detectMachine();
   if (!machine->architectures.empty() && !training.compileFlags.find("--arch"))
     build.archs = machine->architectures;
   if (build.target == codegen::Target::cpu &&
@@ -331,6 +355,8 @@ void Supervisor::provideProgram(const Placement &placement) {
                     findShortagesHere(directory, /*forGpus=*/false));
       compileSeconds = secondsSince(before);
     });
+  if (training.cacheDirectory.empty())
+    refuseForeign(joinPath(cacheFolder, key.str()), kCacheAdvice);
   // Compiling takes long, and a kill meanwhile must find nothing moved.
   if (isFirst)
     prepareStart();
@@ -378,8 +404,7 @@ std::string Supervisor::adapt(const Placement &placement,
     return "only DiLoCo trains through ssh alone";
   }
   if (ending.plan == Ending::isMispriced) {
-    machine = std::make_unique<RunMachine>(training, *launcher, directory,
-                                           *fallbacks);
+    detectMachine();
     return "DiLoCo's way through this host is slower than the direct links, "
            "which --relay off would use";
   }
@@ -613,6 +638,7 @@ std::string Training::complete(const std::string &modelName) {
   if (!amendment.empty() && beginsAnew)
     return "--amend continues a run; leave out --restart";
   expectSteps(programFlags, pipeline);
+  isRunNamed = !runDirectory.empty();
   orElse(runDirectory, modelName + ".run");
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };
   orElse(trainedModel, inRun(run_files::kOnnx));
@@ -687,6 +713,8 @@ int Training::run(mlir::ModuleOp model) const {
   // Where it is ignored, children leave no exit code.
   std::signal(SIGCHLD, SIG_DFL);
   try {
+    if (!isRunNamed)
+      refuseForeignRun(runDirectory);
     return Supervisor(*this, model).run();
   } catch (const Interrupted &) {
     return 128 + SignalWatch::pending();

@@ -92,6 +92,8 @@ public:
   PipelineOptions pipeline;
   codegen::BuildOptions build;
   std::string runDirectory, cacheDirectory, trainedModel, report;
+  /// False if `runDirectory` is the default.
+  bool isRunNamed = false;
   /// Empty: the ranks are threads.
   HostList hosts;
   RemoteOptions remote;

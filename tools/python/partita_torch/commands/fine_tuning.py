@@ -16,6 +16,7 @@ import numpy as np
 from .. import copies, driver
 from ..errors import InputError, NotPackable
 from ..models import pretrained
+from ..privacy import close_inputs, refuse_foreign_run
 from ..status import read_record
 from ..targets import FORESEEN, attention_options, find_gpus, gpu_options
 from ..text.data_folder import list_images
@@ -77,6 +78,13 @@ def _train(request: TrainRequest) -> NoReturn:
             )
     name = re.sub(r"[^\w.-]", "_", Path(os.path.abspath(own.model)).name)
     directory = Path(given.get("run_dir", f"{name}.run"))
+    if "run_dir" not in given:
+        refuse_foreign_run(
+            directory,
+            f"give another --run-dir, or --run-dir '{directory}' if you trust "
+            "that account",
+        )
+    close_inputs(directory)
     defaults = _complete(request, has_data)
     checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
     indices = sorted(checkpoints.glob("step-*/index.json"))

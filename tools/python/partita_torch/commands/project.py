@@ -24,6 +24,7 @@ from typing import Any
 from ..errors import InputError
 from ..models import hub, pretrained
 from ..models.stored_adapter import has_adapter_on_hub
+from ..privacy import close_to_others
 from ..staging import SCRATCH, scratch_in
 from ..text.data_folder import Request, list_images
 from ..text.lengths import Shape, TooLong, TwoShapes, choose_short_shape
@@ -306,9 +307,12 @@ class Project:
                 print(f"cached    {folder}")
             return folder, facts
         _remove_unfinished(folder)
+        is_new = not self._folder.exists()
         # A failure removes the directories that this has made.
         with scratch_in(self._folder):
-            folder.mkdir()
+            if is_new:
+                close_to_others(self._folder)
+            folder.mkdir(mode=0o700)
             # While it is empty, this file marks the folder as unfinished.
             (folder / _MADE).touch()
             try:

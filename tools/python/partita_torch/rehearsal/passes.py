@@ -14,6 +14,7 @@ import torch
 from .. import driver
 from ..digests import digest_of
 from ..exporting.snapshot import Snapshot
+from ..privacy import is_foreign, make_private
 
 
 def _parts_of(code: types.CodeType) -> Iterator[Any]:
@@ -40,11 +41,14 @@ class Pass:
         versions = compiler.st_size, compiler.st_mtime_ns, torch.__version__
         folder = Path(cache or Path(home, "partita"), ".rehearsals")
         self._file = folder / digest_of([repr(versions), *digests])
+        self._named = Path(cache) if cache else None
 
     def is_known(self) -> bool:
-        return os.path.exists(self._file)
+        return os.path.exists(self._file) and not is_foreign(self._file)
 
     def remember(self) -> None:
         with contextlib.suppress(OSError):
-            self._file.parent.mkdir(parents=True, exist_ok=True)
+            if self._named:
+                self._named.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_private(self._file.parent)
             self._file.touch()

@@ -204,7 +204,7 @@ class CallbackState:
             pickled = dumps((edits, arrays), known)
         stem = "state-{}-{}".format(*moment)
         summary = json.dumps({"names": names, "lost": lost}).encode()
-        self._folder.mkdir(exist_ok=True)
+        self._folder.mkdir(mode=0o700, exist_ok=True)
         for suffix, content in ("pkl", pickled), ("json", summary):
             (self._folder / "new").write_bytes(content)
             (self._folder / "new").replace(self._folder / f"{stem}.{suffix}")

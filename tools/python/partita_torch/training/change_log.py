@@ -112,7 +112,7 @@ class ChangeLog:
             with contextlib.suppress(TypeError, pickle.PicklingError):
                 pickled = dumps((change.edits, tensors, change.flags), known)
         entry = change.names(), change.needs_pause, change.is_of_model, pickled
-        self.folder.mkdir(exist_ok=True)
+        self.folder.mkdir(mode=0o700, exist_ok=True)
         (self.folder / "new").write_bytes(pickle.dumps(entry))
         (self.folder / "new").replace(self.folder / f"edits-{step}.pkl")
 

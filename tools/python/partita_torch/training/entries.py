@@ -19,7 +19,8 @@ from ..workers.seeding import keeping_globals
 from .batch_checks import evaluates_across_samples, filling_changes_loss
 from .data_loaders import DataLoaders
 from .datasets import stacked
-from .export import DATASETS, Export
+from .export import Export
+from .notes import DATASETS
 from .padding import size_of
 from .shapes import Shape, ShapeChoice
 

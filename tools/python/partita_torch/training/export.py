@@ -27,12 +27,11 @@ from . import step_export
 from .batches import FieldPath, fields_in
 from .callbacks import Scorer
 from .datasets import Datasets, Tensors, write_pickle
+from .notes import DATASETS
 from .padding import spell_field
 from .schedulers import hidden_from_step
 from .script import Script
 from .step import Recipe
-
-DATASETS = "datasets.pkl"
 
 
 class Export:

@@ -13,9 +13,9 @@ from ..digests import digest_of_weights
 from ..status import Status
 from .callbacks import Handler, Listener
 from .change_log import ChangeLog
-from .export import DATASETS, Export
+from .export import Export
 from .metrics_file import MetricsFile
-from .notes import Notes
+from .notes import DATASETS, Notes
 from .process import RunError, Terminated, run_training
 from .runs import Run, index_of
 

@@ -29,6 +29,8 @@ from ..status import read_record
 # a call's inputs, and with CHANGES for what callbacks have changed.
 INPUTS, CALL, CHANGES = "inputs", "call-", "changes-"
 NOTES = "call.json"
+# A call's folder has its pickled data only while the call lasts.
+DATASETS = "datasets.pkl"
 # Up to version 0.3.0, a call's digest covered all keywords except these.
 _NOT_OF_OLD_CALLS = "epochs", "steps", "workers", "quiet", "validation_split"
 

@@ -6,11 +6,13 @@ import contextlib
 import dataclasses
 from pathlib import Path
 
+from ..privacy import removing
 from ..staging import scratch_in
 from . import batch_checks, result_checks
 from .changes import spell
 from .datasets import Datasets
 from .export import Export
+from .notes import DATASETS
 from .script import Script
 from .update_rehearsal import check_groups
 
@@ -26,6 +28,7 @@ class Preparation:
         # Files move from here to the run directory, so both are on one file system.
         folder = Path(self.script.options.get("run_dir", "."))
         scratch = self.cleanup.enter_context(scratch_in(folder))
+        self.cleanup.enter_context(removing(scratch / DATASETS))
         return Export(self.script, data, scratch)
 
     def complete(self, export: Export) -> None:

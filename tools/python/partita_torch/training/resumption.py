@@ -4,6 +4,7 @@
 
 import dataclasses
 import functools
+import os
 import weakref
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Any
 from ..digests import digest_of_weights
 from ..driver import Resolved
 from ..errors import InputError
+from ..privacy import close_inputs, refuse_foreign_run
 from ..rehearsal.passes import digest_of_code
 from .change_log import ChangeLog
 from .export import Export
@@ -27,9 +29,9 @@ def has_run_as_wrapped(module: Any, options: Mapping[str, Any]) -> bool:
     name = type(module).__name__
     given = options.get("run_dir")
     return any(
-        (run.folder_of(run.notes.model) / f"{name}.onnx").exists()
+        os.path.exists(run.folder_of(run.notes.model) / f"{name}.onnx")
         and (given or not run.is_finished())
-        for run in ([Run(Path(given))] if given else Run.all_of(name))
+        for run in ([Run(Path(given))] if given else Run.own_of(name))
     )
 
 
@@ -57,13 +59,23 @@ class Identity:
         if "run_dir" in export.options:
             runs = [Run(Path(export.options["run_dir"]))]
         else:
-            runs = list(filter(self._has_begun, Run.all_of(export.file.stem)))
+            runs = list(filter(self._has_begun, Run.own_of(export.file.stem)))
+            runs = runs or list(
+                filter(self._has_begun, Run.all_of(export.file.stem))
+            )
         for run in runs:
+            if "run_dir" not in export.options:
+                refuse_foreign_run(
+                    run.directory,
+                    f"pass run_dir='{run.directory}' if you trust that account, "
+                    "or another run_dir for a run of your own",
+                )
+            close_inputs(run.directory)
             run.wait_until_idle()
             if "run_dir" in export.options or not run.is_finished():
                 self._refuse_other_weights(run)
                 return run
-        for run in Run.all_of(export.file.stem):
+        for run in Run.own_of(export.file.stem):
             graphs = run.notes.graph, run.notes.first.get("graph")
             if (
                 export.graph in graphs
@@ -118,7 +130,7 @@ class Identity:
             return int(export.options["seed"])
         if run.notes.call and not export.options.get("restart"):
             return run.notes.seed
-        earlier = [x.notes for x in (run, *Run.all_of(export.file.stem))]
+        earlier = [x.notes for x in (run, *Run.own_of(export.file.stem))]
         seeds = [x.seed for x in earlier if x.result == export.weights]
         module = export.script.module
         return _SEEDS.get(module, max(seeds, default=-1)) + 1

@@ -19,10 +19,12 @@ from pathlib import Path
 from typing import Any
 
 from ..errors import InputError
+from ..privacy import is_foreign, is_readable_run, make_private, removing
 from ..status import Status, read_record
 from .notes import (
     CALL,
     CHANGES,
+    DATASETS,
     INPUTS,
     NOTES,
     Notes,
@@ -93,15 +95,27 @@ class Run:
         """Moves a call's files into the run, and removes those that it drops."""
         before = self._needed()
         folder = self._inputs / (CALL + scratch.name.rpartition("-")[2])
-        folder.mkdir(parents=True)
+        # Earlier releases kept their pickles, and so does a power cut.
+        calls = self._inputs, *self._inputs.glob(f"{CALL}*")
+        left = [
+            x for x in calls if (x / NOTES).is_file() and not x.is_symlink()
+        ]
+        self._inputs.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_private(folder)
         try:
-            for file in list(scratch.iterdir()):
-                file.replace(folder / file.name)
-            yield folder
+            with removing(folder / DATASETS):
+                for file in list(scratch.iterdir()):
+                    file.replace(folder / file.name)
+                yield folder
         finally:
             needed = self._needed()
             if folder.name not in needed:
                 shutil.rmtree(folder, ignore_errors=True)
+            else:
+                # No other call is running, or this one had been refused.
+                for each in left:
+                    with contextlib.suppress(OSError):
+                        (each / DATASETS).unlink()
             self._remove_unless_archived(before - needed)
 
     def _needed(self) -> set[str]:
@@ -126,7 +140,13 @@ class Run:
 
     @staticmethod
     def all_of(name: str) -> list["Run"]:
-        return [Run(each) for each in sorted(Path().glob(f"{name}*.run"))]
+        """Returns the readable runs in the working directory, of any account."""
+        runs = map(Run, sorted(Path().glob(f"{name}*.run")))
+        return [each for each in runs if is_readable_run(each.directory)]
+
+    @staticmethod
+    def own_of(name: str) -> list["Run"]:
+        return [x for x in Run.all_of(name) if not is_foreign(x.directory)]
 
     @staticmethod
     @contextlib.contextmanager
