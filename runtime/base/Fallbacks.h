@@ -74,7 +74,8 @@ inline constexpr Fallback kFallbacks[] = {
      "infiniband",
      "InfiniBand",
      "hosts exchange data over TCP, which is several times slower",
-     {{"NCCL_IB_DISABLE", "1"}}},
+     // A network plugin, such as HPC-X's, ignores the first variable.
+     {{"NCCL_IB_DISABLE", "1"}, {"NCCL_NET", "Socket"}}},
     {Cause::link,
      "nccl",
      "NCCL",
@@ -100,6 +101,11 @@ inline constexpr Fallback kFallbacks[] = {
 /// The launcher lists the fallbacks that are in effect in this variable, one on
 /// each line. The program copies these lines into its metrics.
 inline constexpr char kFallbacksVariable[] = "PARTITA_FALLBACKS";
+
+/// The launcher sets this variable after a start has timed out. The watchdog
+/// then waits `kPatience` times as long, until the job has proved to work.
+inline constexpr char kSlowStartVariable[] = "PARTITA_SLOW_START";
+inline constexpr int kPatience = 4;
 
 /// Ranks on GPUs append their failures to the file that this variable names;
 /// see train/job/FaultReport.h.

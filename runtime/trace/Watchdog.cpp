@@ -126,10 +126,12 @@ struct Watchdog::Message {
 
 Watchdog::Watchdog(double seconds, std::vector<RankLog *> ranks, int size,
                    std::unique_ptr<Beacon> beacon, bool hasLauncher,
-                   Alarm alarm, std::function<bool()> isCutOff)
+                   Alarm alarm, std::function<bool()> isCutOff,
+                   std::function<int()> patience)
     : seconds(seconds), ranks(std::move(ranks)), size(size),
       beacon(std::move(beacon)), alarm(std::move(alarm)),
-      isCutOff(std::move(isCutOff)), parent(hasLauncher ? getppid() : 0) {
+      isCutOff(std::move(isCutOff)), patience(std::move(patience)),
+      parent(hasLauncher ? getppid() : 0) {
   peers.resize(this->beacon ? static_cast<std::size_t>(size) : 0);
   for (std::size_t peer = 0; peer < peers.size(); ++peer) {
     peers[peer].heard = Clock::now();
@@ -190,7 +192,8 @@ Watchdog::Halt Watchdog::judge(const std::vector<RankStatus> &all,
   const bool checksLinks =
       std::any_of(all.begin(), all.end(),
                   [](const RankStatus &rank) { return rank.checksLinks; });
-  if (quiet < (checksLinks ? secondsForLinks(seconds, size) : seconds))
+  if (quiet <
+      (checksLinks ? secondsForLinks(seconds, size) : seconds) * patience())
     return {};
   return {describeHalt(all, quiet),
           std::all_of(all.begin(), all.end(), [](const RankStatus &rank) {
@@ -205,7 +208,7 @@ Watchdog::Halt Watchdog::look() {
             " (process " + std::to_string(parent) + ") has ended. " +
             ranks[0]->status().text()};
   std::vector<RankStatus> mine;
-  double quiet = seconds;
+  double quiet = seconds * patience();
   bool isWaiting = false;
   for (RankLog *rank : ranks) {
     mine.push_back(rank->status());

@@ -69,10 +69,13 @@ public:
   /// `beacon` is null when they are all ranks, or when there is no way to hear
   /// of the others; `size` is the number of all ranks. `hasLauncher` says that
   /// the process must not outlive its parent. No time counts while `isCutOff`,
-  /// because the launcher judges the connections between sites.
-  Watchdog(double seconds, std::vector<RankLog *> ranks, int size,
-           std::unique_ptr<Beacon> beacon, bool hasLauncher, Alarm alarm,
-           std::function<bool()> isCutOff = nullptr);
+  /// because the launcher judges the connections between sites. Ranks that live
+  /// may wait for each other `patience` times as long.
+  Watchdog(
+      double seconds, std::vector<RankLog *> ranks, int size,
+      std::unique_ptr<Beacon> beacon, bool hasLauncher, Alarm alarm,
+      std::function<bool()> isCutOff = nullptr,
+      std::function<int()> patience = [] { return 1; });
   ~Watchdog();
 
 private:
@@ -103,6 +106,7 @@ private:
   const std::unique_ptr<Beacon> beacon;
   const Alarm alarm;
   const std::function<bool()> isCutOff;
+  const std::function<int()> patience;
   std::vector<Peer> peers;
   /// Of a process that was started by mpirun.
   const pid_t parent;

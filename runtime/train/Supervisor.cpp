@@ -157,7 +157,8 @@ Supervisor::startWatchdog(const std::vector<RankLog *> &logs,
         job.rescue();
         endHalted(halt, logs);
       },
-      [this] { return job.sites && job.sites->endpoint.isCutOff(); });
+      [this] { return job.sites && job.sites->endpoint.isCutOff(); },
+      [this] { return job.faults.patience(); });
 }
 
 void Supervisor::endHalted(const Watchdog::Halt &halt,
@@ -168,7 +169,8 @@ void Supervisor::endHalted(const Watchdog::Halt &halt,
     text = job.faults
                .diagnose(logs.front()->rank,
                          GpuError(text, job.program.ranks() > 1 ? Cause::link
-                                                                : Cause::other))
+                                                                : Cause::other),
+                         /*isTimeOut=*/true)
                .message;
   if (job.oneProcess) {
     halted = true;

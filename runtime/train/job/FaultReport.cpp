@@ -52,6 +52,17 @@ void FaultReport::noteStep(int rank) {
   acquit(rank);
 }
 
+int FaultReport::patience() {
+  std::lock_guard<std::mutex> lock(mutex);
+  const bool isProven =
+      !ranks.empty() &&
+      std::all_of(ranks.begin(), ranks.end(), [](const auto &each) {
+        return each.second.steps >= kStepsOfProof &&
+               each.second.suspect == Cause::other;
+      });
+  return isForGpus && isSlowStart && !isProven ? kPatience : 1;
+}
+
 Cause FaultReport::blame(const History &history, const GpuError &error) {
   if (error.cause == Cause::memory || error.cause == Cause::graph)
     return error.cause;
@@ -103,8 +114,8 @@ std::string FaultReport::adviceFor(Cause cause, const RouteInfo *route) const {
   return text;
 }
 
-FaultReport::Diagnosis FaultReport::diagnose(int rank,
-                                             const std::exception &error) {
+FaultReport::Diagnosis
+FaultReport::diagnose(int rank, const std::exception &error, bool isTimeOut) {
   if (!isForGpus)
     return {causeOf(error), error.what()};
   std::lock_guard<std::mutex> lock(mutex);
@@ -117,6 +128,8 @@ FaultReport::Diagnosis FaultReport::diagnose(int rank,
   const std::string message =
       error.what() + (failsEarly ? adviceOnRoutes() : "");
   line["message"] = message;
+  if (isTimeOut)
+    line["timed_out"] = true;
   if (ofGpu && cause == Cause::memory) {
     const auto room = std::int64_t(ofGpu->roomForArena);
     line["room"] = room;

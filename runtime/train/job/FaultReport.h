@@ -17,6 +17,8 @@
 //
 //   {"rank":1,"cause":"route","route":"conv-cudnn","steps":0,"message":"..."}
 //
+// The line of a deadlock also has "timed_out":true.
+//
 // A library may also crash the process, which then cannot write that line. So a
 // rank also writes a line without a message whenever its suspect changes. The
 // cause "other" there means that the suspected work has succeeded:
@@ -31,6 +33,7 @@
 
 #include "base/Fallbacks.h"
 
+#include <cstdlib>
 #include <map>
 #include <mutex>
 
@@ -57,8 +60,13 @@ public:
     /// The error, followed by the switches that may avoid it.
     std::string message;
   };
-  /// Finds the cause of a rank's error, and tells the launcher.
-  Diagnosis diagnose(int rank, const std::exception &error);
+  /// Finds the cause of a rank's error, and tells the launcher. An error that
+  /// `isTimeOut` may only show that the work is slow.
+  Diagnosis diagnose(int rank, const std::exception &error,
+                     bool isTimeOut = false);
+
+  /// Returns the factor by which the watchdog waits longer at present.
+  int patience();
 
 private:
   struct History {
@@ -74,6 +82,7 @@ private:
   std::string adviceFor(Cause cause, const RouteInfo *route) const;
 
   const bool isForGpus, usesNccl;
+  const bool isSlowStart = std::getenv(kSlowStartVariable) != nullptr;
   std::mutex mutex;
   std::map<int, History> ranks;
 };

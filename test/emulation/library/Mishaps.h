@@ -27,7 +27,8 @@ bool accepts(int device, const std::string &work);
 //   peers       no connection is made, unless NCCL_P2P_DISABLE=1
 //   peer-data   device 1 receives wrong bytes, unless NCCL_P2P_DISABLE=1
 //   nvls        no communicator can be made, unless NCCL_NVLS_ENABLE=0
-//   infiniband  no communicator can be made, unless NCCL_IB_DISABLE=1
+//   infiniband  no communicator can be made, unless NCCL_NET=Socket, as under
+//               a network plugin
 //   graphs      a call inside a CUDA graph never ends
 
 /// Returns the factor by which an engine's result is wrong, for an operand of

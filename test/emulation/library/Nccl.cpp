@@ -246,6 +246,7 @@ ncclResult_t ncclCommInitRankConfig(ncclComm_t *handle, int ranks,
   if (settings().stall == Settings::Stall::init)
     return comm.stall();
   return comm.inBackground([&comm] {
+    std::this_thread::sleep_for(settings().slowStart);
     Waiting waiting(
         [&comm] { return "ncclCommInitRankConfig " + comm.meeting.explain(); });
     if (!comm.meeting.awaitAll())

@@ -81,7 +81,7 @@ static void readLinks(Settings &read) {
     else if (link == "nvls")
       read.nvlsFails = textOf("NCCL_NVLS_ENABLE") != "0";
     else if (link == "infiniband")
-      read.infinibandFails = textOf("NCCL_IB_DISABLE") != "1";
+      read.infinibandFails = textOf("NCCL_NET") != "Socket";
     else if (link == "graphs")
       read.graphCallsHang = true;
     else
@@ -130,6 +130,8 @@ static Settings read() {
                                            {"first", "capture", "replay"})));
   read.stall = Settings::Stall(
       1 + choiceOf("PARTITA_EMULATION_STALL", {"init", "connect"}));
+  read.slowStart = std::chrono::milliseconds(
+      numberOf("PARTITA_EMULATION_SLOW_START", 0, 0, 600'000));
   readLinks(read);
   if (read.peersHang && read.stall == Settings::Stall::none)
     read.stall = Settings::Stall::connect;

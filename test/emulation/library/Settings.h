@@ -46,6 +46,8 @@
 //   PARTITA_EMULATION_SLOW      an engine that takes 0.4 s longer
 //   PARTITA_EMULATION_STALL     init or connect: where NCCL never finds its
 //                               peers
+//   PARTITA_EMULATION_SLOW_START  the milliseconds that NCCL takes to make a
+//                               communicator
 //   PARTITA_EMULATION_LAUNCHED  a file that gets a line for each kernel that
 //                               runs: its address in the program's file
 //   PARTITA_EMULATION_IDLE      1: a line on stderr whenever the host has
@@ -88,6 +90,7 @@ struct Settings {
   std::size_t connectionBytes = 16384;
   enum class Stage { first, capture, replay } failsFrom = Stage::first;
   enum class Stall { none, init, connect } stall = Stall::none;
+  std::chrono::milliseconds slowStart{0};
   std::int64_t wrongEngine = INT64_MAX, slowEngine = INT64_MAX;
   bool tellsIdleness = false;
   std::string launchedFile;

@@ -109,6 +109,9 @@ def links_are_remembered():
         assert given_up(said) == [PEERS] and "prevents this" in said, said
         assert PEERS in metric("fallbacks")[-1][0]
         assert PEERS in (RUN / "report.html").read_text()
+        # One failure may have been an accident.
+        said = train_anew(*TWO, saying="later runs on these GPUs")
+        assert given_up(said) == [PEERS] and not remembered(said), said
         said = train_anew(*TWO)
         assert remembered(said) == [PEERS] and not given_up(said), said
     # Another driver may have mended the link.
@@ -118,12 +121,65 @@ def links_are_remembered():
     expect_healthy_losses(*TWO)
 
 
+def accidents_are_forgotten():
+    for _ in range(2):
+        with playing(BROKEN="nvls"):
+            assert given_up(train_anew(*TWO)) == [PEERS]
+        assert "does without" not in train_anew(*TWO)
+    # Version 0.5.0 has stored a fallback after one failure.
+    (file,) = Path("cache").glob("fallbacks-*.json")
+    entry = {"name": "peer-access", "of": "", "bytes": 0}
+    for fault, expected in ({}, []), ({"BROKEN": "nvls"}, [PEERS]):
+        file.write_text(json.dumps({"version": 1, "fallbacks": [entry]}))
+        with playing(**fault):
+            said = train_anew(*TWO)
+        assert given_up(said) == expected and not remembered(said), said
+        assert remembered(train_anew(*TWO)) == expected
+    forget()
+
+
+def planned_link():
+    """Returns the link between the GPUs on which the plan counts."""
+    machine = (RUN / "machine.yaml").read_text()
+    return machine.partition("inside:")[2]
+
+
+def slow_start_costs_nothing():
+    """The first start gets 2 seconds for its links, and the second 8."""
+    stand_ins.install(*[stand_ins.A100] * 3, nvlinks=12)
+    flags = *TWO, "--watchdog", 2
+    with playing(ARCH="80"):
+        train_anew(*flags)
+        healthy = planned_link()
+        with playing(SLOW_START="4000"):
+            said = train_anew(*flags, saying="may only have been slow")
+        assert "does without" not in said and "compiling" not in said, said
+        assert metric("step") == list(range(1, 13))
+        assert planned_link() == healthy
+        assert not list(Path().rglob("fallbacks-*.json"))
+
+        # Peer access that hangs twice is given up, and so is the plan for it.
+        with playing(BROKEN="peers"):
+            said = train_anew(*flags)
+            assert said.count("may only have been slow") == 1, said
+            before, _, after = said.partition("the restart does without")
+            assert "cached" in before and "compiling" in after, said
+            slower = planned_link()
+            assert "nvlink" in healthy and "nvlink" not in slower, slower
+            said = train_anew(*flags)
+        assert remembered(said) == [PEERS] and "restart" not in said, said
+        assert planned_link() == slower and "compiling" not in said, said
+    stand_ins.install(*[stand_ins.RTX_3090] * 3)
+    forget()
+
+
 def only_what_helps_is_remembered():
     with playing(BROKEN="infiniband"):
         assert given_up(train_anew(*TWO)) == [PEERS, INFINIBAND]
         assert remembered(train_anew(*TWO)) == [INFINIBAND]
     with playing(BROKEN="infiniband,nvls"):
-        assert given_up(train_anew(*TWO)) == [PEERS]
+        for _ in range(2):
+            assert given_up(train_anew(*TWO)) == [PEERS]
         assert remembered(train_anew(*TWO)) == [INFINIBAND, PEERS]
     forget()
     with playing(BROKEN="nvls", FAIL="cudaLaunchKernel"):
@@ -135,7 +191,8 @@ def nvls_costs_no_peer_access():
     h100 = ["NVIDIA H100 80GB HBM3", "9.0", 81559, 81000]
     stand_ins.install(*[h100] * 3)
     with playing(BROKEN="nvls", ARCH="90"):
-        assert given_up(train_anew(*TWO)) == ["NVLS"]
+        for _ in range(2):
+            assert given_up(train_anew(*TWO)) == ["NVLS"]
         assert remembered(train_anew(*TWO)) == ["NVLS"]
     stand_ins.install(*[stand_ins.RTX_3090] * 3)
 
@@ -209,7 +266,7 @@ def programs_name_the_switches():
         (
             {"STALL": "init"},
             "--watchdog=2",
-            "NCCL_IB_DISABLE=1, then --channel",
+            "NCCL_IB_DISABLE=1 NCCL_NET=Socket, then --channel",
         ),
         ({"CRASH": "a graph"}, "--graphs=on", "Try --graphs off"),
         (

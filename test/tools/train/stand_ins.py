@@ -61,6 +61,8 @@ def answer(words):
     cards, fields = json.loads(os.environ["CARDS"])
     if words[0] == "topo":
         cell = "CNS" if "-p2p" in words else "PHB"
+        if "nvlinks" in fields:
+            cell = "OK" if "-p2p" in words else f"NV{fields['nvlinks']}"
         print("\t" + "\t".join(f"GPU{i}" for i in range(len(cards))))
         for i in range(len(cards)):
             row = ("X" if i == j else cell for j in range(len(cards)))

@@ -25,7 +25,8 @@ static JobFault faultOf(const Json &line) {
           stringOrEmpty(memberOf(line, "route")),
           stringOrEmpty(memberOf(line, "message")),
           integerOf(memberOf(line, "steps")).value_or(0),
-          /*shortages=*/{}};
+          /*shortages=*/{},
+          memberOf(line, "timed_out") == true};
 }
 
 /// Returns a higher number for a cause that is likelier to be the original one.
@@ -78,6 +79,10 @@ std::optional<JobFault> findFault(const Words &lines, int exitCode) {
                std::pair(precedenceOf(b.cause), !b.route.empty());
       });
   winner.shortages = shortages;
+  // Ranks that the watchdog ends may report their broken links before it does.
+  winner.hasTimedOut = llvm::any_of(faults, [&](const JobFault &each) {
+    return each.hasTimedOut && each.cause == winner.cause;
+  });
   return winner;
 }
 

@@ -54,6 +54,8 @@ struct JobFault {
   };
   /// The out-of-memory reports of all ranks.
   std::vector<MemoryShortage> shortages;
+  /// True if the watchdog has ended the job, which may only have been slow.
+  bool hasTimedOut = false;
 };
 
 /// Returns the fault that best explains the end of a job. Returns nothing if

@@ -9,11 +9,13 @@
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/xxhash.h"
 #include <fstream>
 #include <nlohmann/json.hpp>
+#include <unistd.h>
 
 namespace partita::launch {
 
@@ -80,18 +82,35 @@ Fallbacks::Fallbacks(const Training &training,
   load();
 }
 
-void Fallbacks::load() {
+/// Without the file, a run only has to find its fallbacks again.
+static Json readEntries(const std::string &file) {
   Json stored;
-  // Without the file, a run only has to find its fallbacks again.
-  if (!fileExists(file) || parseJson(MappedFile(file).text(), stored))
-    return;
-  for (const Json &each : memberOf(stored, "fallbacks"))
+  if (access(file.c_str(), R_OK) != 0 ||
+      parseJson(MappedFile(file).text(), stored) ||
+      !memberOf(stored, "fallbacks").is_array())
+    return Json::array();
+  return stored["fallbacks"];
+}
+
+/// Releases up to 0.5.0 stored no count, and needed only one failure.
+static int64_t failuresOf(const Json &entry) {
+  return integerOf(memberOf(entry, "failures")).value_or(1);
+}
+
+/// True for an entry with which later runs begin.
+static bool isEstablished(const Json &entry) {
+  return failuresOf(entry) > 1 ||
+         integerOf(memberOf(entry, "bytes")).value_or(0) > 0;
+}
+
+void Fallbacks::load() {
+  for (const Json &each : readEntries(file))
     for (const Fallback &row : kFallbacks) {
       const Taken fallback{
           &row, stringOrEmpty(memberOf(each, "of")),
           double(integerOf(memberOf(each, "bytes")).value_or(0))};
       if (row.name != stringOrEmpty(memberOf(each, "name")) ||
-          !isOpen(fallback))
+          !isEstablished(each) || !isOpen(fallback))
         continue;
       taken.push_back(fallback);
       training.warn("as before on these GPUs, the run does without " +
@@ -157,10 +176,34 @@ static std::string describeUndoing(const Fallback &row) {
   return "--max-restarts 0 prevents this";
 }
 
-bool Fallbacks::giveUpAfter(const JobFault &fault) {
-  if (fault.cause == Cause::memory ||
+bool Fallbacks::recoverFrom(const JobFault &fault) {
+  if (!llvm::is_contained({Cause::link, Cause::graph, Cause::route},
+                          fault.cause) ||
       (fault.cause == Cause::link && hasTrained))
     return false;
+  const int64_t count = ++failures[{fault.cause, fault.route}];
+  if (!fault.hasTimedOut || (isPatient && count > 1))
+    return giveUpAfter(fault, count);
+  isPatient = true;
+  training.warn(llvm::formatv(
+      "the start has timed out, and may only have been slow; the restart "
+      "changes nothing, and waits {0} times as long",
+      kPatience));
+  return true;
+}
+
+bool Fallbacks::allowsPeerAccess() const {
+  const StringRef variable = "NCCL_P2P_DISABLE";
+  if (auto own = given.find(variable.str());
+      own != given.end() && own->second == "1")
+    return false;
+  return llvm::none_of(taken, [&](const Taken &each) {
+    return each.row->cause == Cause::link &&
+           (each.row->flag || each.row->variables[0].name == variable);
+  });
+}
+
+bool Fallbacks::giveUpAfter(const JobFault &fault, int64_t failedStarts) {
   // The search below starts at the top of the table, since a stored fallback
   // may come later than another that is needed too. But once NCCL itself is
   // turned off, its variables have no effect, so none is tried.
@@ -178,7 +221,7 @@ bool Fallbacks::giveUpAfter(const JobFault &fault) {
     for (Taken &each : llvm::drop_begin(taken, remembered))
       each.isWorthKeeping &=
           row.cause != Cause::link || each.row->cause != Cause::link;
-    taken.push_back(next);
+    taken.emplace_back(next).failures = failedStarts;
     training.warn(describeCause(fault) + "; the restart does without " +
                   next.describe() + "; " + describeUndoing(row));
     return true;
@@ -206,6 +249,8 @@ std::map<std::string, double> Fallbacks::heldBack() const {
 }
 
 void Fallbacks::applyTo(Flags &flags) const {
+  if (isPatient)
+    setenv(kSlowStartVariable, "1", /*overwrite=*/1);
   if (taken.empty())
     return;
   Words routes, lines;
@@ -229,28 +274,44 @@ void Fallbacks::applyTo(Flags &flags) const {
 }
 
 void Fallbacks::confirm() {
-  if (remembered == taken.size())
-    return;
-  Json stored;
-  if (!fileExists(file) || parseJson(MappedFile(file).text(), stored) ||
-      !memberOf(stored, "fallbacks").is_array())
-    stored = {{"version", 1}, {"fallbacks", Json::array()}};
-  Json &list = stored["fallbacks"];
-  const size_t before = list.size();
-  for (const Taken &each : llvm::drop_begin(taken, remembered))
-    if (Json entry = {{"name", each.row->name},
-                      {"of", each.subject},
-                      {"bytes", int64_t(each.bytes)}};
-        each.isWorthKeeping && !llvm::is_contained(list, entry))
+  const Json before = readEntries(file);
+  auto names = [](const Json &entry, const Taken &each) {
+    return stringOrEmpty(memberOf(entry, "name")) == each.row->name &&
+           stringOrEmpty(memberOf(entry, "of")) == each.subject &&
+           integerOf(memberOf(entry, "bytes")) == int64_t(each.bytes);
+  };
+  // A single failure was an accident if this run has not needed its fallback.
+  Json list = Json::array();
+  for (const Json &entry : before)
+    if (isEstablished(entry) || llvm::any_of(taken, [&](const Taken &each) {
+          return each.isWorthKeeping && names(entry, each);
+        }))
       list.push_back(entry);
+  bool hasLearnt = false;
+  for (const Taken &each : llvm::drop_begin(taken, remembered)) {
+    if (!each.isWorthKeeping)
+      continue;
+    auto entry = llvm::find_if(
+        list, [&](const Json &stored) { return names(stored, each); });
+    if (entry == list.end())
+      entry = list.insert(list.end(), Json{{"name", each.row->name},
+                                           {"of", each.subject},
+                                           {"bytes", int64_t(each.bytes)},
+                                           {"failures", 0}});
+    (*entry)["failures"] = failuresOf(*entry) + each.failures;
+    hasLearnt |= isEstablished(*entry);
+  }
   remembered = taken.size();
-  if (list.size() == before)
+  if (list == before)
     return;
   try {
-    writeFile(file, dumpJson(stored, 1) + "\n");
-    training.say("note", "later runs on these GPUs begin with what has worked; "
-                         "to undo that, delete " +
-                             file);
+    writeFile(file, dumpJson({{"version", 1}, {"fallbacks", list}}, 1) + "\n");
+    closeToOthers(file);
+    if (hasLearnt)
+      training.say("note",
+                   "later runs on these GPUs begin with what has worked; "
+                   "to undo that, delete " +
+                       file);
   } catch (const Error &error) {
     training.warn(std::string("the fallbacks are not remembered: ") +
                   error.what());

@@ -7,10 +7,15 @@
 //
 // A fallback turns off one feature that may have made a start on GPUs fail.
 // runtime/base/Fallbacks.h has their table, and each restart applies one more.
-// If NCCL does not connect, for example, the starts are: as planned; without
-// peer access; without InfiniBand too; with --channel mpi. The fallbacks of the
-// first start that trains are stored in a file for these GPUs and their driver,
-// so that the next run begins with them.
+// A start that has timed out may only have been slow, so it is first repeated
+// with more time. If NCCL does not connect, for example, the starts are: as
+// planned; with more time; without peer access; without InfiniBand too; with
+// --channel mpi.
+//
+// The fallbacks of the first start that trains are stored in a file for these
+// GPUs and their driver, with the number of starts in a row that have failed
+// without them. Later runs begin with those that have two, since one failure
+// may be an accident. A shortage of memory is measured, so one is enough.
 //
 // Of the fallbacks for link failures, a run stores only the last that it has
 // applied. Otherwise a broken InfiniBand would cost its hosts their NVLink for
@@ -34,9 +39,13 @@ public:
   Fallbacks(const Training &training, llvm::ArrayRef<DetectedHost> hosts,
             const std::string &folder);
 
-  /// Adds the next fallback for the fault's cause, and warns the user. Returns
-  /// false if none is left that the user's settings allow.
-  bool giveUpAfter(const JobFault &fault);
+  /// Gives the next start more time, or the next fallback for the fault's
+  /// cause, and warns the user. Returns false if nothing is left that the
+  /// user's settings allow.
+  bool recoverFrom(const JobFault &fault);
+  /// False if the GPUs of a host exchange data through its memory, because of a
+  /// fallback or of the user's NCCL_P2P_DISABLE.
+  bool allowsPeerAccess() const;
   /// Records that plans must leave `bytes` more free outside the arena, on each
   /// GPU of this kind.
   void holdBack(const std::string &kind, double bytes);
@@ -65,6 +74,8 @@ private:
     /// False if the fallback is not to be stored, such as one for a link
     /// failure that another has followed.
     bool isWorthKeeping = true;
+    /// So many starts of this run have failed without the fallback.
+    int64_t failures = 0;
 
     std::string switches() const;
     /// Returns "CUDA graphs (--graphs off), so that each kernel is ...".
@@ -72,6 +83,7 @@ private:
   };
 
   void load();
+  bool giveUpAfter(const JobFault &fault, int64_t failedStarts);
   /// True if the fallback is available: it applies to this run, contradicts
   /// none of the user's flags and variables, and changes at least one of them.
   bool isOpen(const Taken &fallback) const;
@@ -85,6 +97,9 @@ private:
   /// The number of leading elements of `taken` that were loaded from `file`, or
   /// that `confirm` has already handled.
   size_t remembered = 0;
+  /// This counts the failed starts by their cause and route.
+  std::map<std::pair<Cause, std::string>, int64_t> failures;
+  bool isPatient = false;
 };
 
 } // namespace partita::launch

@@ -42,6 +42,12 @@ RunMachine::RunMachine(const Training &training, Launcher &launcher,
   int64_t threads = 0;
   llvm::to_integer(training.programFlags.find("--threads").value_or(""),
                    threads);
+  // The links between hosts are measured over TCP, so no fallback slows them.
+  if (!fallbacks.allowsPeerAccess())
+    for (DetectedHost &host : hosts) {
+      host.facts.nvlinks = 0;
+      host.facts.hasPeerAccess = false;
+    }
   DetectedMachine detected(hosts, launcher.network(), options.forGpus, threads);
   options.machine = detected.store(run.pathOf(run_files::kMachine));
   std::map<std::string, double> heldBack = fallbacks.heldBack();

@@ -526,7 +526,11 @@ int Supervisor::runWithRestarts() {
       hadFailedEarly = false;
       continue;
     }
-    if (fault && training.maxRestarts > 0 && fallbacks->giveUpAfter(*fault)) {
+    if (const bool hadPeerAccess = fallbacks->allowsPeerAccess();
+        fault && training.maxRestarts > 0 && fallbacks->recoverFrom(*fault)) {
+      if (hadPeerAccess != fallbacks->allowsPeerAccess() &&
+          !training.pipeline.machine)
+        detectMachine();
       hadFailedEarly = false;
       continue;
     }
