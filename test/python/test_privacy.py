@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import harness
 import pytest
 import torch
 from partita_torch import InputError, privacy
@@ -136,6 +137,17 @@ def test_a_run_of_another_account_must_be_named(call: Call) -> None:
 
 
 @as_root
+def test_the_command_refuses_a_default_run_of_another_account() -> None:
+    Path("hub.run").mkdir()
+    Path("rows.jsonl").touch()
+    give_away(Path("hub.run"))
+    command = "-m partita_torch train hub rows.jsonl --target cpu".split()
+    said = harness.run(Path(sys.executable), *command, status=1)
+    assert "another account" in said and "--run-dir 'hub.run'" in said
+    assert not os.listdir("hub.run")
+
+
+@as_root
 def test_a_link_is_judged_with_its_target() -> None:
     Path("mine").mkdir()
     Path("theirs").mkdir()
@@ -149,3 +161,6 @@ def test_a_link_is_judged_with_its_target() -> None:
 def test_passed_rehearsals_are_private() -> None:
     Pass("new", "digest").remember()
     assert mode_of(Path("new")) == mode_of(Path("new/.rehearsals")) == 0o700
+    Path("new/.rehearsals").chmod(0o755)
+    assert Pass("new", "digest").is_known()
+    assert mode_of(Path("new/.rehearsals")) == 0o700

@@ -14,7 +14,7 @@ import torch
 from .. import driver
 from ..digests import digest_of
 from ..exporting.snapshot import Snapshot
-from ..privacy import is_foreign, make_private
+from ..privacy import close_to_others, is_foreign, make_private
 
 
 def _parts_of(code: types.CodeType) -> Iterator[Any]:
@@ -41,6 +41,7 @@ class Pass:
         versions = compiler.st_size, compiler.st_mtime_ns, torch.__version__
         folder = Path(cache or Path(home, "partita"), ".rehearsals")
         self._file = folder / digest_of([repr(versions), *digests])
+        close_to_others(folder)
         self._named = Path(cache) if cache else None
 
     def is_known(self) -> bool:
