@@ -1,3 +1,4 @@
+# kubectl create secret generic chats --from-literal=key="$(head -c 24 /dev/urandom | base64)"
 # kubectl apply -f kubernetes.yaml
 #
 # Trains the chats in two pods. The image has Partita and a C++ compiler, and the
@@ -13,6 +14,20 @@ spec:
   publishNotReadyAddresses: true
   selector:
     job-name: chats
+---
+# Open MPI and NCCL neither encrypt nor authenticate, so only the job's own pods
+# may reach them. The cluster's network plugin must enforce such policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: chats
+spec:
+  podSelector:
+    matchLabels: {job-name: chats}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {job-name: chats}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -44,6 +59,10 @@ spec:
             - {name: WORLD_SIZE, value: "2"}
             - {name: MASTER_ADDR, value: chats-0.chats}
             - {name: MASTER_PORT, value: "29500"}
+            - name: PARTITA_JOB_KEY
+              valueFrom:
+                secretKeyRef: {name: chats, key: key}
+            - {name: PARTITA_TRUST_NETWORK, value: "1"}
           resources:
             limits: {nvidia.com/gpu: 4, cpu: 16, memory: 64Gi}
           volumeMounts:

@@ -11,6 +11,13 @@
 #SBATCH --time=4:00:00 --signal=USR1@180
 #SBATCH --requeue --open-mode=append
 
+# Only processes with this secret can join the job.
+PARTITA_JOB_KEY=$(head -c 24 /dev/urandom | base64)
+export PARTITA_JOB_KEY
+# Open MPI and NCCL connect the nodes without encryption or authentication. Keep
+# this line only if you trust all who can reach the cluster's network.
+export PARTITA_TRUST_NETWORK=1
+
 # When Slurm ends the job, this shell must live until the run has saved.
 ending=no
 trap ending=yes TERM

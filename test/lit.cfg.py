@@ -117,7 +117,7 @@ if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
 for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish", "chromium",
                 "rsync", "slurmctld", "ssh-keygen", "vde_switch", "wirefilter",
-                "debootstrap", "git", "tcsh"]:
+                "debootstrap", "git", "tcsh", "tcpdump", "wireguard-go"]:
     if shutil.which(program):
         config.available_features.add(program)
 if os.access("/dev/fuse", os.W_OK) and os.path.exists(

@@ -14,7 +14,7 @@ add_custom_target(partita-commit COMMAND "${CMAKE_COMMAND}"
 install(FILES "${commitFile}" DESTINATION share/partita)
 
 add_dependencies(partita partita-commit partita-probe partita-gpus
-  partita-loopback partita-relay partita-rsh)
+  partita-bind partita-relay partita-route partita-rsh)
 
 # What training on this machine needs, without and with a GPU. The compiler
 # brings the runtime and the one level of CPU kernels that suits this machine.

@@ -330,6 +330,9 @@ void Measuring::measureThreads(const Channel &channel, Clock::time_point end) {
 /// Starts this program under mpirun, to measure ranks that are processes.
 void Measuring::startProcesses(int number) {
 #ifdef PARTITA_HAVE_MPI
+  if (request.mpirun.empty())
+    return note("links between processes are not measured: that needs partita "
+                "profile and an mpirun");
   char self[4096];
   ssize_t length = readlink("/proc/self/exe", self, sizeof(self) - 1);
   if (length <= 0)
@@ -339,13 +342,19 @@ void Measuring::startProcesses(int number) {
   double minutes =
       std::max(request.minutes - request.secondsSoFar() / 60, 0.02);
   std::string ranks = std::to_string(number);
-  std::string left = std::to_string(minutes);
+  std::vector<std::string> words = request.mpirun;
+  words.insert(words.end(), {"--host", "localhost:" + ranks, "-np", ranks, self,
+                             "-o", request.output, "--minutes",
+                             std::to_string(minutes), "--links", "--child"});
+  std::vector<char *> argv;
+  argv.reserve(words.size() + 1);
+  for (std::string &word : words)
+    argv.push_back(word.data());
+  argv.push_back(nullptr);
   pid_t child = fork();
   if (child == 0) {
     signalThread.unblock();
-    execlp("mpirun", "mpirun", "--oversubscribe", "--bind-to", "none", "-np",
-           ranks.c_str(), self, "-o", request.output.c_str(), "--minutes",
-           left.c_str(), "--links", "--child", nullptr);
+    execvp(argv.front(), argv.data());
     _exit(127);
   }
   int status = 0;

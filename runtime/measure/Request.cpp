@@ -36,6 +36,12 @@ std::optional<int> measure::parseRequest(int argc, char **argv,
               "replace a file that was measured on another machine",
               request.overwrite);
   line.toggle("--child", "", request.isChild);
+  line.option("--mpirun", "WORD", "",
+              [&](const std::string &word) {
+                request.mpirun.push_back(word);
+                return "";
+              })
+      .repeatable();
   if (std::optional<int> code = line.parse({argv + 1, argv + argc}))
     return code;
   if (request.minutes == 0)

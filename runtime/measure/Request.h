@@ -29,6 +29,8 @@ struct Request {
   bool overwrite = false;
   /// Started by another measuring program, which has told everything.
   bool isChild = false;
+  /// These words start an mpirun that listens only on loopback.
+  std::vector<std::string> mpirun;
 
   using Clock = std::chrono::steady_clock;
   Clock::time_point begin = Clock::now();

@@ -15,7 +15,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 KINDS = {"speed", "memory", "recovery", "relay", "asked"}
 # These break the rule. The list may only shrink.
-FAULTS = {"MpiLauncher.cpp": 1, "effects.py": 1, "recording.py": 2}
+FAULTS = {"effects.py": 1, "recording.py": 2}
 FAULTS |= {"translation.py": 2, "variants.py": 1}
 LITERAL = r'"(?:[^"\\\n]|\\.)*"'
 PREFIX = r"(partita: )?warning: "

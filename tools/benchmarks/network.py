@@ -277,6 +277,9 @@ class Cluster:
         """Starts a process on a host; it ends with this one."""
         # In this session: Linux shares the cores between sessions first, so in
         # another the benchmark's niceness would count for nothing.
+        # Nobody else reaches these hosts, and their job key stays out of the home.
+        usual = {"PARTITA_TRUST_NETWORK": "1", "XDG_CONFIG_HOME": str(self.folder)}
+        options["env"] = usual | dict(options.get("env") or os.environ)
         child = subprocess.Popen(
             ["taskset", "-c", ",".join(map(str, self.cores[host])),
              "ip", "netns", "exec", self.name(host), "unshare", "--uts", "sh",

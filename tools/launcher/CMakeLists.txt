@@ -1,3 +1,5 @@
+add_subdirectory(Sockets)
+
 partita_add_library(PartitaLaunch EXCEPTIONS
   Hosts/Cluster.cpp
   Hosts/Connection.cpp
@@ -11,12 +13,14 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Hosts/Libraries.cpp
   Hosts/Network.cpp
   Hosts/Placement.cpp
+  Hosts/Routing.cpp
   Hosts/Shipping.cpp
   Hosts/SocketFolder.cpp
   Hosts/SshMaster.cpp
   Hosts/Staging.cpp
   Hosts/Survey.cpp
   Hosts/Uplinks.cpp
+  Jobs/Confinement.cpp
   Jobs/DetachedProcess.cpp
   Jobs/EarlierJob.cpp
   Jobs/JobFault.cpp
@@ -34,6 +38,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Run/DirectoryIdentity.cpp
   Run/Fallbacks.cpp
   Run/Flags.cpp
+  Run/NetworkConsent.cpp
   Run/OpenChoices.cpp
   Run/OutsideFolder.cpp
   Run/Privacy.cpp
@@ -48,11 +53,12 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Run/SampleCount.cpp
   Run/Shortages.cpp
   Run/Training.cpp
-  LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain)
+  LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain PartitaPeers
+    PartitaRoutes)
 
 add_subdirectory(Rendezvous)
 
 # Small programs that the launcher starts on hosts.
-foreach(helper IN ITEMS gpus loopback probe relay rsh)
+foreach(helper IN ITEMS bind gpus probe relay route rsh)
   add_subdirectory(partita-${helper})
 endforeach()

@@ -69,7 +69,8 @@ private:
 std::optional<launch::Survey> Doctor::survey(const launch::HostList &surveyed) {
   llvm::Expected<launch::Survey> found = launch::surveyHosts(
       surveyed, remote,
-      target.empty() ? std::nullopt : std::optional(target == "cuda"), areSites,
+      target.empty() ? std::nullopt : std::optional(target == "cuda"),
+      areSites ? launch::Reach::sites : launch::Reach::direct,
       /*needsNccl=*/true);
   if (!found) {
     if (std::string fault = toString(found.takeError());
@@ -143,6 +144,8 @@ Words Doctor::clusterFlags(const launch::Survey &survey,
     names.push_back(host.slots ? launch::printHosts({host}) : host.name);
   flags.push_back("--hosts=" + llvm::join(names, ","));
   flags.push_back("--host-timeout=" + std::to_string(remote.timeout));
+  if (remote.trustsNetwork)
+    flags.emplace_back("--trust-network");
   if (!remote.ssh.empty())
     flags.push_back("--ssh=" + remote.ssh);
   if (!remote.directory.empty())

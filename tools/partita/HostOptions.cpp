@@ -9,6 +9,14 @@
 
 namespace partita::driver {
 
+void addTrustOption(CommandLine &line, launch::RemoteOptions &remote) {
+  line.toggle("--trust-network",
+              "let Open MPI and NCCL connect the hosts, unencrypted and open "
+              "to all who reach that network; not needed over WireGuard "
+              "(default: on if $PARTITA_TRUST_NETWORK is 1)",
+              remote.trustsNetwork);
+}
+
 void addHostOptions(CommandLine &line, const std::string &help,
                     launch::HostList &hosts, launch::RemoteOptions &remote) {
   line.heading("Hosts", {"hosts", /*identifiesRun=*/false});
@@ -18,6 +26,7 @@ void addHostOptions(CommandLine &line, const std::string &help,
               })
       .commaSeparated()
       .common("use these hosts (default: this one)");
+  addTrustOption(line, remote);
   line.text("--ssh", "COMMAND",
             "the ssh command for reaching hosts, for example 'ssh -p 2222 -l "
             "me' (default: $OMPI_MCA_plm_rsh_agent, else ssh)",

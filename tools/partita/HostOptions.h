@@ -17,6 +17,9 @@ namespace partita::driver {
 void addHostOptions(CommandLine &line, const std::string &help,
                     launch::HostList &hosts, launch::RemoteOptions &remote);
 
+/// Adds only --trust-network, which is one of those.
+void addTrustOption(CommandLine &line, launch::RemoteOptions &remote);
+
 } // namespace partita::driver
 
 #endif // PARTITA_TOOLS_PARTITA_HOSTOPTIONS_H

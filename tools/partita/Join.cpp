@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Join.h"
+#include "HostOptions.h"
 #include "tools/launcher/Jobs/Process.h"
 #include "tools/launcher/Rendezvous/Copies.h"
 #include <poll.h>
@@ -86,13 +87,15 @@ int execute(const Words &command) {
 /// Scripts often give these options to one copy only, or let them differ.
 bool mayDiffer(llvm::StringRef option) {
   return llvm::is_contained({"--quiet", "--tensorboard", "--html",
-                             "--cache-dir", "--config", "--host-timeout"},
+                             "--cache-dir", "--config", "--host-timeout",
+                             "--trust-network"},
                             option.split('=').first);
 }
 
-copies::Request requestOf(const Launch &launch, Words options, double timeout) {
+copies::Request requestOf(const Launch &launch, Words options,
+                          const launch::RemoteOptions &remote) {
   llvm::erase_if(options, mayDiffer);
-  return {launch, options, timeout};
+  return {launch, options, remote.timeout, remote.trustsNetwork};
 }
 
 } // namespace
@@ -102,7 +105,8 @@ std::optional<Launch> findCopies() {
   return launch && launch->size > 1 ? launch : std::nullopt;
 }
 
-int runOnce(const Launch &launch, const Command &line, double timeout,
+int runOnce(const Launch &launch, const Command &line,
+            const launch::RemoteOptions &remote,
             const std::function<int()> &work) {
   Words options = line.operands;
   for (const auto &[name, value] : line.givenOptions)
@@ -112,7 +116,7 @@ int runOnce(const Launch &launch, const Command &line, double timeout,
     return a.split('=').first < b.split('=').first;
   });
   ChildWork child(work);
-  return report(copies::takePart(requestOf(launch, options, timeout), child));
+  return report(copies::takePart(requestOf(launch, options, remote), child));
 }
 
 int runJoin(const Words &words) {
@@ -121,12 +125,13 @@ int runJoin(const Words &words) {
       "Joins the processes (copies) that Slurm or torchrun has started, and "
       "runs COMMAND only in the first. A partita train within COMMAND trains "
       "on all their hosts. partita train alone needs no partita join.");
-  double timeout = launch::RemoteOptions().timeout;
+  launch::RemoteOptions remote;
   Words options;
   line.number("--host-timeout", "SECONDS",
               "give up on a copy that is silent for this long, or that has not "
               "joined in five times as long (default 60)",
-              timeout, 2);
+              remote.timeout, 2);
+  addTrustOption(line, remote);
   line.option("--same", "TEXT",
               "a text that must be the same in all copies; may be repeated "
               "(default: the words of the command)",
@@ -143,10 +148,12 @@ int runJoin(const Words &words) {
   std::optional<Launch> launch = findCopies();
   if (!line.operands.empty() || (command.empty() && !launch))
     return line.usageError("expected a command after --");
+  if (remote.trustsNetwork)
+    setenv(launch::kTrustVariable, "1", /*replace=*/1);
   if (!launch)
     return execute(command);
   copies::Request request =
-      requestOf(*launch, options.empty() ? command : options, timeout);
+      requestOf(*launch, options.empty() ? command : options, remote);
   if (!command.empty()) {
     ChildWork child([&] { return execute(command); });
     return report(copies::takePart(request, child));

@@ -10,6 +10,7 @@
 
 #include "Command.h"
 #include "runtime/base/Launch.h"
+#include "tools/launcher/Run/Training.h"
 
 namespace partita::driver {
 
@@ -18,7 +19,8 @@ std::optional<Launch> findCopies();
 
 /// Joins the copies of the command that `line` has read. Copy 0 then calls
 /// `work` in a child process. Returns the exit code, which is that of all.
-int runOnce(const Launch &launch, const Command &line, double timeout,
+int runOnce(const Launch &launch, const Command &line,
+            const launch::RemoteOptions &remote,
             const std::function<int()> &work);
 
 } // namespace partita::driver

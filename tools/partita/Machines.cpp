@@ -189,7 +189,7 @@ int printDetected(const launch::HostList &hosts,
   llvm::Expected<launch::Survey> survey = launch::surveyHosts(
       hosts, remote,
       target.empty() ? std::nullopt : std::optional(target == "cuda"),
-      /*allowsSites=*/true);
+      launch::Reach::survey);
   if (!survey)
     return fail(toString(survey.takeError()));
   for (const std::string &note : survey->notes)

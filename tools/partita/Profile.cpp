@@ -23,6 +23,7 @@
 #include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "tools/launcher/Hosts/Survey.h"
+#include "tools/launcher/Jobs/OpenMpi.h"
 #include "tools/launcher/Run/Privacy.h"
 #include "tools/profile/ModelPasses.h"
 #include "tools/profile/SharedBuild.h"
@@ -247,14 +248,9 @@ int ProfileCommand::calibrateMachine() {
   std::string program = findMeasuringProgram(work);
   if (program.empty())
     return kFailure;
-  // The program starts itself again under the mpirun that it finds first.
-  if (std::string mpirun = codegen::findClusterTool("mpirun"); !mpirun.empty())
-    setenv("PATH",
-           (llvm::sys::path::parent_path(mpirun) + ":" +
-            StringRef(std::getenv("PATH")))
-               .str()
-               .c_str(),
-           /*overwrite=*/1);
+  // The program starts itself again to measure the links between processes.
+  for (const std::string &word : launch::localMpirun())
+    calibrationFlags.push_back("--mpirun=" + word);
   llvm::append_values(calibrationFlags, "-o", output);
   std::vector<char *> argv = {program.data()};
   for (std::string &word : calibrationFlags)

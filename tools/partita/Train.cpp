@@ -16,6 +16,7 @@
 #include "codegen/Program/FileDigests.h"
 #include "dialects/NN/IR/AbsentValues.h"
 #include "tools/launcher/Rendezvous/Copies.h"
+#include "tools/launcher/Run/NetworkConsent.h"
 #include "tools/launcher/Run/OpenChoices.h"
 #include "tools/launcher/Run/RunGpus.h"
 #include "tools/launcher/Run/Training.h"
@@ -48,7 +49,8 @@ If srun, torchrun or a Kubernetes job starts this command several times, these
 copies join into one run.
 
 partita train --print-options ... checks the options, and prints them as JSON.
-partita train --print-gpus ... does the same for the GPUs that the run would get.
+partita train --print-gpus ... does the same for the GPUs that the run would get,
+and --print-network for the network between its hosts.
 )";
 
 class DriverTraining : public launch::Training {
@@ -214,6 +216,35 @@ std::string completeOptions(const Command &line, Compilation &compiler,
   return "";
 }
 
+/// Gives a run without a model its hosts and their slots. Returns a usage
+/// error, or "".
+std::string settleHosts(Compilation &compiler, DriverTraining &training) {
+  compiler.completeMachines();
+  training.pipeline = compiler.options.pipeline;
+  training.build = compiler.build;
+  training.remote.complete();
+  std::string unfit = copies::useJoinedHosts(training);
+  return unfit.empty() ? launch::assignSlots(training.hosts, training.pipeline)
+                       : unfit;
+}
+
+/// Prints as JSON whether a run with these options may connect its hosts.
+int printNetwork(Command &line, const Words &words, Compilation &compiler,
+                 DriverTraining &training) {
+  std::string error = line.read(words).error;
+  if (error.empty())
+    error = settleHosts(compiler, training);
+  if (!error.empty())
+    return line.usageError(error);
+  llvm::Expected<std::string> refusal = launch::foreseeNetwork(training);
+  if (!refusal)
+    return fail(toString(refusal.takeError()));
+  llvm::outs() << llvm::formatv(
+      "{0:1}\n", llvm::json::Value(llvm::json::Object{
+                     {"refusal", llvm::json::fixUTF8(*refusal)}}));
+  return kSuccess;
+}
+
 /// Prints as JSON what a run on GPUs with the options of `words` would find.
 int printGpus(Command &line, llvm::ArrayRef<std::string> words,
               Compilation &compiler, DriverTraining &training) {
@@ -228,15 +259,8 @@ int printGpus(Command &line, llvm::ArrayRef<std::string> words,
   if (std::string error = line.read(words.vec()).error; !error.empty())
     return line.usageError(error);
   caller.mayTakeCpu = !std::exchange(compiler.options.pipeline.forGpus, true);
-  compiler.completeMachines();
-  training.pipeline = compiler.options.pipeline;
-  training.build = compiler.build;
-  std::string unfit = copies::useJoinedHosts(training);
-  if (unfit.empty())
-    unfit = launch::assignSlots(training.hosts, training.pipeline);
-  if (!unfit.empty())
+  if (std::string unfit = settleHosts(compiler, training); !unfit.empty())
     return line.usageError(unfit);
-  training.remote.complete();
   llvm::Expected<launch::GpuForecast> found =
       launch::foreseeGpus(training, caller);
   if (!found)
@@ -263,6 +287,10 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
     return line.usageError(conflict);
   if (std::string error = compiler.settleEntries(); !error.empty())
     return line.usageError(error);
+  // Importing may take long, and the run would stop an earlier job of its own.
+  llvm::Expected<std::string> refusal = launch::foreseeNetwork(training);
+  if (!refusal || !refusal->empty())
+    return fail(refusal ? *refusal : toString(refusal.takeError()));
 
   training.speeds = std::exchange(compiler.options.speeds, {});
 
@@ -344,12 +372,15 @@ int runTrain(const Words &words) {
   if (!words.empty() && words.front() == "--print-gpus")
     return printGpus(line, llvm::ArrayRef(words).drop_front(), compiler,
                      training);
+  if (!words.empty() && words.front() == "--print-network")
+    return printNetwork(line, {words.begin() + 1, words.end()}, compiler,
+                        training);
   if (std::optional<int> code = line.parse(words))
     return *code;
   auto work = [&] { return train(line, compiler, training); };
   std::optional<Launch> launch = findCopies();
   if (launch && training.hosts.empty())
-    return runOnce(*launch, line, training.remote.timeout, work);
+    return runOnce(*launch, line, training.remote, work);
   if (launch && launch->rank > 0)
     return line.usageError(llvm::formatv(
         "this is copy {0} of {1} that {2} has started, and each would start a "

@@ -40,9 +40,10 @@ sys.stdin.read()
 
 
 def variables_of_example(rank):
-    _, job = yaml.safe_load_all((EXAMPLES / "kubernetes.yaml").read_text())
+    *_, job = yaml.safe_load_all((EXAMPLES / "kubernetes.yaml").read_text())
     [container] = job["spec"]["template"]["spec"]["containers"]
-    return {x["name"]: x.get("value", rank) for x in container["env"]}
+    given = {"RANK": rank, "PARTITA_JOB_KEY": "the secret of the pods"}
+    return {x["name"]: x.get("value") or given[x["name"]] for x in container["env"]}
 
 
 class Pods(Hosts):
@@ -104,9 +105,8 @@ def one_job_beside_strangers():
             stdout=subprocess.PIPE,
         )
         assert stranger.stdout.readline()
-        foreign = pods.copy(
-            1, [0, 2], *flags, "--host-timeout", 2, PARTITA_JOB_KEY="other"
-        )
+        other = {"PARTITA_JOB_KEY": "the secret of another job"}
+        foreign = pods.copy(1, [0, 2], *flags, "--host-timeout", 2, **other)
         # The port closes once the job is complete.
         foreign.ends(1, "has another PARTITA_JOB_KEY")
         second = pods.copy(1, [0, 1], *flags, "--host-timeout", 120)
@@ -219,25 +219,6 @@ def frozen_node_ends_all():
                     os.kill(pid, signal.SIGSTOP)
             said = jobs[1 - frozen].ends(1, "its node is frozen")
             assert "going on without" not in said, said
-
-
-def other_user_stays_out():
-    with Pods() as pods:
-        first = pods.copy(0, [0, 1], "--steps", 2, "--host-timeout", 120)
-        first.until(lambda: pods.ports(0))
-        # The other user keeps the right to read the build.
-        other = "setpriv", "--reuid=54321", "--ambient-caps=+dac_override"
-        variables = variables_of_example(1) | {"MASTER_ADDR": pods.address(0)}
-
-        def start(command, **streams):
-            words = *other, "--inh-caps=+dac_override", *command
-            return pods.enter(2, words, variables, **streams)
-
-        flags = *PLAIN, "--steps", 2, "--host-timeout", 2
-        Job(*flags, start=start).ends(1, "another user than 54321")
-        pods.copy(1, [0, 1], "--steps", 2).ends()
-        first.ends()
-        assert hosts_of_ranks() == ["bench-host1", "bench-host2"]
 
 
 def leftovers_take_no_place():

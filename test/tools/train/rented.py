@@ -102,7 +102,7 @@ def logs_in_once():
             if "localhost" not in names:
                 hosts.hide_home()
             with hosts.run_on(names, *SHORT, "--host-timeout", 60) as job:
-                assert "public" not in job.ends(0, "2 ranks as processes")
+                job.ends(0, "2 ranks as processes")
             assert [hosts.logins(1), hosts.logins(2)] == [1, "b" in names]
         runs.expect_same_training(RUN, "one", 1e-5)
 
@@ -286,15 +286,6 @@ def unfit_host_stays_out():
             advances(job)
             job.process.terminate()
             assert "rejoins" not in job.ends(143)
-
-
-def warns_of_public_addresses():
-    with Hosts() as hosts:
-        for host in 0, 1:
-            ip(hosts, host, "address flush dev eth0")
-            ip(hosts, host, f"address add 203.0.113.{host + 1}/24 dev eth0")
-        with hosts.job(*SHORT, "--hosts", "localhost,203.0.113.2") as job:
-            job.ends(0, "public addresses (203.0.113.1, 203.0.113.2)")
 
 
 if __name__ == "__main__":

@@ -10,7 +10,9 @@
 #include "runtime/base/Fallbacks.h"
 #include "runtime/base/HostShare.h"
 #include "runtime/io/File.h"
+#include "tools/launcher/Hosts/Routing.h"
 #include "tools/launcher/Hosts/Shipping.h"
+#include "tools/launcher/Jobs/Confinement.h"
 #include "tools/launcher/Jobs/KilledRanks.h"
 #include "tools/launcher/Jobs/Launcher.h"
 #include "tools/launcher/Run/Datasets.h"
@@ -69,6 +71,8 @@ Cluster::Cluster(HostList given, const RemoteOptions &options,
   probed = probe(all, measuresLinks, reach);
   if (measuresLinks && sites().size() > 1)
     priceRelay(all, probed.sites, probed);
+  if (reach == Reach::survey)
+    return;
   for (size_t site : sites()) {
     HostList ordered = headFirst(site);
     for (const HostSlots &host : llvm::drop_begin(ordered, ordered.size() > 1))
@@ -99,15 +103,24 @@ Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures,
                        Reach needed) const {
   if (needed == Reach::ssh) {
     auto each = llvm::seq(some.size());
-    return {{}, {}, "", {each.begin(), each.end()}};
+    return {{}, "", {each.begin(), each.end()}};
   }
+  const std::vector<size_t> oneSite(some.size());
+  if (!spansHosts(some))
+    return {{}, "", oneSite};
+  const Routing routing(some, options);
+  if (std::string objection = routing.firstObjection();
+      needed == Reach::direct && !objection.empty())
+    throw Error(objection);
+  ProbeOptions how;
+  how.measures = measures;
+  how.triesAll = needed == Reach::survey;
   // Whoever has chosen a network for Open MPI may have closed that of the
   // hosts' names on purpose.
-  bool hasOwnNetwork = launcher.configuresMpi ||
-                       std::getenv("OMPI_MCA_btl_tcp_if_include") ||
-                       std::getenv("OMPI_MCA_btl_tcp_if_exclude");
+  bool hasOwnNetwork = (options.trustsNetwork || how.triesAll) &&
+                       (launcher.configuresMpi || namesNetworkOfMpi("btl"));
   try {
-    Network found = probeNetwork(some, measures);
+    Network found = probeNetwork(routing, how);
     if ((needed == Reach::direct || hasOwnNetwork) && !found.separation.empty())
       throw Error(found.separation +
                   ". Only --sync diloco trains through ssh alone");
@@ -118,8 +131,8 @@ Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures,
     if (!hasOwnNetwork)
       throw;
     for (Member *member : some)
-      member->interfaces.clear();
-    return {{}, {}, error.what(), std::vector<size_t>(some.size())};
+      member->interface = member->address = "";
+    return {{}, error.what(), oneSite};
   }
 }
 
@@ -165,14 +178,16 @@ Member Cluster::logIn(const HostSlots &host) {
 void Cluster::provide(Member &member) {
   if (member.connection->isLocal)
     return;
-  if (!dependencies)
+  if (!dependencies) {
     dependencies.emplace(mpi);
+    dependencies->addLibrariesOf(probeProgram());
+  }
   if (member.providedFiles == dependencies->files().size())
     return;
   ship(*dependencies, *member.connection,
        /*needsGlibc=*/member.facts.glibc < launcher.glibc, options);
   if (member.providedFiles == 0)
-    member.connection->push({helperPath(kLoopbackLibrary)}, ".");
+    member.connection->push({helperPath(kBindLibrary), probeProgram()}, ".");
   member.providedFiles = dependencies->files().size();
 }
 
@@ -192,8 +207,7 @@ std::string Cluster::cpuArch() const {
 void Cluster::prepareStart(const HostSlots &host, const std::string &program,
                            const Words &arguments) {
   Connection &connection = connectionTo(host);
-  std::string script =
-      chooseInterfaces(host) + "cd \"${0%/*}\" && echo $$ >> pids && exec env";
+  std::string script = "cd \"${0%/*}\" && echo $$ >> pids && exec env";
   for (char **variable = environ; *variable; ++variable)
     for (const char *prefix : kForwarded)
       if (llvm::StringRef(*variable).starts_with(prefix))
@@ -201,6 +215,8 @@ void Cluster::prepareStart(const HostSlots &host, const std::string &program,
   script += std::string(" ") + kFaultReportVariable + "=faults " +
             kHostCoresVariable + "=" +
             std::to_string(memberOf(host).facts.cores);
+  for (const std::string &word : confiningRank(memberOf(host)))
+    script += " " + shellQuote(word);
   if (!connection.isLocal) {
     dependencies->addLibrariesOf(program);
     provide(memberOf(host));
@@ -234,9 +250,13 @@ std::unique_ptr<MpiJob>
 Cluster::start(const HostList &placement, const std::string &script,
                const ProcessOptions &how,
                const std::function<Words(const HostSlots &)> &variablesOf) {
+  const bool spans = spansHosts(llvm::map_to_vector(
+      placement, [this](const HostSlots &host) { return &memberOf(host); }));
   std::vector<MpiJob::Part> parts;
   for (const HostSlots &host : placement) {
     Words command = variablesOf ? variablesOf(host) : Words();
+    if (spans)
+      command.emplace_back(kSpansHosts);
     if (!command.empty())
       command.insert(command.begin(), "/usr/bin/env");
     llvm::append_values(command, "/bin/sh",
@@ -244,21 +264,6 @@ Cluster::start(const HostList &placement, const std::string &script,
     parts.push_back({&memberOf(host), host.slots, command});
   }
   return std::make_unique<MpiJob>(mpi, parts, how);
-}
-
-std::string Cluster::chooseInterfaces(const HostSlots &host) {
-  const Member &member = memberOf(host);
-  std::string names = llvm::join(member.interfaces, ","), script;
-  if (!names.empty() && !member.facts.configuresMpi)
-    script +=
-        "[ -n \"$OMPI_MCA_btl_tcp_if_include$OMPI_MCA_btl_tcp_if_exclude\" ] "
-        "|| export OMPI_MCA_btl_tcp_if_include=" +
-        shellQuote(names) + "\n";
-  // Without the equals sign, NCCL takes the names as prefixes.
-  if (!names.empty() && !member.facts.configuresNccl)
-    script += "[ -n \"$NCCL_SOCKET_IFNAME\" ] || export NCCL_SOCKET_IFNAME=" +
-              shellQuote("=" + names) + "\n";
-  return script;
 }
 
 /// MPI may use another network than ssh.
@@ -292,8 +297,10 @@ bool Cluster::areConnected(const HostSlots &head, const HostSlots &host) {
   try {
     // The first probe has tried the ports of the ranks, and not those of
     // mpirun.
-    return probeNetwork({&memberOf(head), &memberOf(host)}, /*measures=*/false,
-                        /*takesAnyPort=*/true)
+    ProbeOptions how;
+    how.takesAnyPort = true;
+    return probeNetwork(Routing({&memberOf(head), &memberOf(host)}, options),
+                        how)
         .separation.empty();
   } catch (const Error &) {
     return false;

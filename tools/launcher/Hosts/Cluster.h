@@ -10,18 +10,9 @@
 
 #include "tools/launcher/Hosts/Dependencies.h"
 #include "tools/launcher/Jobs/MpiJob.h"
+#include <set>
 
 namespace partita::launch {
-
-/// This says what a run needs between its hosts.
-enum class Reach : uint8_t {
-  /// All connect to each other.
-  direct,
-  /// Those that do are a site.
-  sites,
-  /// Each is a site, so nothing but ssh is tried.
-  ssh
-};
 
 /// Logs in to a host, or throws an `Error` that says how to mend the login.
 std::unique_ptr<Connection> connectTo(const std::string &host,
@@ -112,9 +103,6 @@ private:
                 Reach needed) const;
   Member logIn(const HostSlots &host);
   void provide(Member &member);
-  /// Returns shell commands that choose the network of a rank, unless the user
-  /// has done so.
-  std::string chooseInterfaces(const HostSlots &host);
   /// Throws an `Error` unless one job can span both, which may be the same.
   void tryMpi(const HostSlots &head, const HostSlots &host);
   bool areConnected(const HostSlots &head, const HostSlots &host);

@@ -7,12 +7,13 @@
 
 #include "tools/launcher/Hosts/Network.h"
 #include "runtime/io/File.h"
+#include "tools/launcher/Hosts/Routing.h"
+#include "tools/launcher/Hosts/SocketFolder.h"
 #include "tools/launcher/Hosts/Uplinks.h"
+#include "tools/launcher/Sockets/Tls.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include <arpa/inet.h>
-#include <cstring>
-#include <random>
+#include <set>
 
 namespace partita::launch {
 
@@ -20,26 +21,10 @@ using llvm::StringRef;
 
 namespace {
 
-std::string findProbe() {
-  std::string probe = helperPath("partita-probe");
-  if (!fileExists(probe))
-    throw Error("'" + probe + "' is missing; install Partita again");
-  return probe;
-}
+/// This file in a host's working directory has the secret of the servers.
+constexpr char kSecretFile[] = "probe-secret";
 
 bool isLauncher(const Member *host) { return host->connection->isLocal; }
-
-/// True unless the address is private, shared, link-local or that of loopback.
-bool isPublic(const std::string &address) {
-  constexpr std::pair<const char *, int> kClosed[] = {
-      {"10.0.0.0", 8},     {"100.64.0.0", 10}, {"127.0.0.0", 8},
-      {"169.254.0.0", 16}, {"172.16.0.0", 12}, {"192.168.0.0", 16}};
-  return llvm::none_of(kClosed, [&](auto block) {
-    return ntohl(inet_addr(address.c_str()) ^ inet_addr(block.first)) >>
-               (32 - block.second) ==
-           0;
-  });
-}
 
 /// The answer of partita-probe.
 struct Reply {
@@ -63,25 +48,29 @@ struct Reply {
 
 class Probe {
 public:
-  Probe(llvm::ArrayRef<Member *> hosts, bool takesAnyPort)
-      : hosts(hosts), takesAnyPort(takesAnyPort), program(findProbe()),
-        token(llvm::utohexstr(std::random_device()())) {}
+  Probe(const Routing &routing, const ProbeOptions &options)
+      : routing(routing), hosts(routing.hosts), options(options) {}
 
   ~Probe() {
-    for (auto [host, server] : llvm::zip(hosts, servers))
+    for (const auto &[host, server] : servers)
       try {
-        host->connection->run("kill -9 " + shellQuote(server.word(1)));
+        hosts[host]->connection->run(std::string("rm -f ") + kSecretFile +
+                                     "; kill -9 " + shellQuote(server.word(1)));
       } catch (...) { // NOLINT(bugprone-empty-catch)
         // The server ends by itself.
       }
   }
 
-  Network run(bool measures) {
-    findAddresses();
-    for (Member *host : hosts)
-      startServer(*host->connection);
-    for (size_t from = 0; from < hosts.size(); ++from)
-      visitOthers(from, measures);
+  Network run() {
+    std::set<size_t> connectable = separateHosts();
+    // In a command, the secret would be visible to other users.
+    const SocketFolder privateFolder;
+    const std::string secret = joinPath(privateFolder.path(), kSecretFile);
+    writeFile(secret, net::randomSecret(), /*syncs=*/false);
+    for (size_t host : connectable)
+      startServer(host, secret);
+    for (size_t from : connectable)
+      visitOthers(from);
     for (size_t host = 0; host < hosts.size(); ++host)
       network.sites.push_back(siteOf(host));
     return network;
@@ -103,69 +92,58 @@ private:
     return host;
   }
 
-  /// Containers at different sites may have one address, so each server has its
-  /// own token.
-  std::string tokenOf(size_t host) const {
-    return token + "-" + std::to_string(host) + "-";
+  /// Sets apart the pairs that need not be tried, and returns the hosts of the
+  /// others.
+  std::set<size_t> separateHosts() {
+    std::set<size_t> connectable;
+    for (size_t a = 0; a < hosts.size(); ++a)
+      for (size_t b = a + 1; b < hosts.size(); ++b) {
+        std::string cause = routing.obstacleBetween(a, b);
+        if (cause.empty() && !options.triesAll)
+          cause = routing.objectionTo(a, b);
+        if (cause.empty()) {
+          connectable.insert({a, b});
+        } else {
+          apart.insert({a, b});
+          explain(cause);
+        }
+      }
+    return connectable;
   }
 
-  std::string commandOn(const Connection &host) const {
-    return (host.isLocal ? shellQuote(program) : "./partita-probe") + " ";
+  /// Containers at different sites may have one address, so each server has a
+  /// name, and by that a key of its own.
+  static std::string commandOn(const Connection &host, const char *verb,
+                               size_t server) {
+    return llvm::formatv("{0} {1} {2} {3}",
+                         host.isLocal ? shellQuote(probeProgram())
+                                      : std::string("sh ") + kRunner +
+                                            " ./partita-probe",
+                         verb, kSecretFile, server);
   }
 
-  void findAddresses() {
-    std::string own;
-    bool takesPart = llvm::any_of(hosts, isLauncher);
-    for (Member *host : hosts) {
-      const Connection &connection = *host->connection;
-      // A name that only ssh knows has no address here.
-      std::string &address = addresses.emplace_back(addressOf(connection.name));
-      if (connection.isLocal)
-        continue;
-      if (address.empty())
-        address = host->facts.loginAddress;
-      if (address.empty())
-        explain("host " + connection.name +
-                " has no IPv4 address here; give its address in --hosts");
-      if (!takesPart || address.empty())
-        continue;
-      Process route(Words{program, "route", address}, {/*captures=*/true});
-      route.wait(throwIfInterrupted);
-      Reply reply(route.output);
-      if (reply.failed())
-        explain("this host has no route to host " + connection.name + " (" +
-                address + "): " + reply.reason() +
-                "; a login through a jump host is not enough for Open MPI");
-      else
-        own = reply.word(1);
-    }
-    // A host's own name often stands for its loopback interface.
-    for (auto [host, address] : llvm::zip(hosts, addresses))
-      if (host->connection->isLocal &&
-          (address.empty() || StringRef(address).starts_with("127.")))
-        address = own;
-  }
-
-  void startServer(Connection &host) {
+  void startServer(size_t index, const std::string &secret) {
+    Connection &host = *hosts[index]->connection;
     // Open MPI listens on the first free port from this one on.
-    const char *first =
-        takesAnyPort ? "49152" : std::getenv("OMPI_MCA_btl_tcp_port_min_v4");
-    if (!host.isLocal)
-      host.push({program}, ".");
+    const char *first = options.takesAnyPort
+                            ? "49152"
+                            : std::getenv("OMPI_MCA_btl_tcp_port_min_v4");
     size_t seconds = 60 + 5 * hosts.size() * hosts.size();
-    Reply reply(host.ask(llvm::formatv(
-        "{0}serve {1} {2} {3}; true", commandOn(host), tokenOf(servers.size()),
-        shellQuote(first ? first : "1024"), seconds)));
+    Words lines = host.askLines(
+        llvm::formatv("umask 077; cat >{0}; {1} {2} {3} {4}", kSecretFile,
+                      commandOn(host, "serve", index),
+                      shellQuote(hosts[index]->address),
+                      shellQuote(first ? first : "1024"), seconds),
+        "cat " + shellQuote(secret));
+    Reply reply(lines.empty() ? "" : lines.back());
     if (reply.failed())
       throw Error("host " + host.name + " cannot listen on a TCP port: " +
-                  (reply.text.empty()
-                       ? "programs do not run in " + host.directory +
-                             "; give another --remote-dir"
-                       : reply.reason()));
-    servers.push_back(reply);
+                  (reply.text.empty() ? "partita-probe does not start there"
+                                      : reply.reason()));
+    servers.emplace(index, reply);
   }
 
-  void visitOthers(size_t from, bool measures) {
+  void visitOthers(size_t from) {
     // More links of a host than these are taken to be like the usual one.
     constexpr size_t kMostMeasured = 7;
     Connection &host = *hosts[from]->connection;
@@ -173,58 +151,44 @@ private:
     std::vector<size_t> visited;
     for (size_t step = 1; step < hosts.size(); ++step) {
       size_t to = (from + step) % hosts.size();
-      if (addresses[from].empty() || addresses[to].empty())
-        apart.insert(std::minmax(from, to));
       if (apart.count(std::minmax(from, to)))
         continue;
       visited.push_back(to);
+      bool measures = options.measures && step <= kMostMeasured;
       script += llvm::formatv(
-          "; {0}{1} {2} {3} {4}", commandOn(host),
-          measures && step <= kMostMeasured ? "measure" : "reach", tokenOf(to),
-          shellQuote(addresses[to]), shellQuote(servers[to].word(0)));
+          "; {0} {1} {2}", commandOn(host, measures ? "measure" : "reach", to),
+          shellQuote(routing.addressOf(to)),
+          shellQuote(servers.at(to).word(0)));
     }
     Words lines = host.askLines(script);
     lines.resize(visited.size());
     for (auto [to, line] : llvm::zip(visited, lines)) {
       const std::string &peer = hosts[to]->connection->name;
       Reply reply(line);
-      if (reply.text.empty())
-        throw Error("programs do not run in " + host.directory + " on host " +
-                    host.name + "; give another --remote-dir");
       if (reply.failed()) {
         apart.insert(std::minmax(from, to));
-        if (reply.reason() == std::strerror(ENETUNREACH))
-          explain(
-              llvm::formatv("host {0} has no route to host {1} ({2}); a job "
-                            "on several hosts needs more than ssh between "
-                            "them. Join them with a VPN, or train on one host",
-                            host.name, peer, addresses[to]));
         explain(llvm::formatv(
             "host {0} cannot connect to TCP port {1} of host {2} ({3}): {4}; a "
             "job on several hosts needs more than ssh between them. Let the "
             "firewall of {2} accept TCP ports 1024 to 65535 from the other "
-            "hosts, join them with a VPN, or train on one host",
-            host.name, servers[to].word(0), peer, addresses[to],
+            "hosts, join them with WireGuard, or train on one host",
+            host.name, servers.at(to).word(0), peer, routing.addressOf(to),
             reply.reason()));
         continue;
       }
-      hosts[from]->interfaces.insert(reply.word(0));
-      if (isPublic(reply.word(1)))
-        network.publicAddresses.insert(reply.word(1));
-      if (reply.number(3) <= 0)
+      if (reply.number(1) <= 0)
         continue;
       cost::AlphaBeta &link = network.links[std::minmax(host.name, peer)];
-      link = {std::max(link.alpha, reply.number(2)),
-              std::max(link.beta, 1 / reply.number(3))};
+      link = {std::max(link.alpha, reply.number(0)),
+              std::max(link.beta, 1 / reply.number(1))};
     }
   }
 
+  const Routing &routing;
   llvm::ArrayRef<Member *> hosts;
-  bool takesAnyPort;
-  std::string program, token;
-  /// These are in the order of `hosts`.
-  Words addresses;
-  std::vector<Reply> servers;
+  const ProbeOptions options;
+  /// The keys are indices of `hosts`.
+  std::map<size_t, Reply> servers;
   /// These pairs of hosts do not connect.
   std::set<std::pair<size_t, size_t>> apart;
   Network network;
@@ -232,11 +196,19 @@ private:
 
 } // namespace
 
-Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures,
-                     bool takesAnyPort) {
-  if (hosts.size() < 2 || llvm::all_of(hosts, isLauncher))
-    return {{}, {}, "", std::vector<size_t>(hosts.size())};
-  return Probe(hosts, takesAnyPort).run(measures);
+bool spansHosts(llvm::ArrayRef<Member *> hosts) {
+  return !llvm::all_equal(hosts) && !llvm::all_of(hosts, isLauncher);
+}
+
+std::string probeProgram() {
+  std::string probe = helperPath("partita-probe");
+  if (!fileExists(probe))
+    throw Error("'" + probe + "' is missing; install Partita again");
+  return probe;
+}
+
+Network probeNetwork(const Routing &routing, const ProbeOptions &options) {
+  return Probe(routing, options).run();
 }
 
 bool priceRelay(llvm::ArrayRef<Member *> hosts, llvm::ArrayRef<size_t> groups,

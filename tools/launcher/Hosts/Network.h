@@ -11,23 +11,40 @@
 #include "tools/launcher/Hosts/Connection.h"
 #include "tools/launcher/Hosts/HostFacts.h"
 #include <map>
-#include <set>
 
 namespace partita::launch {
+
+class Routing;
+
+/// This says what a run needs between its hosts.
+enum class Reach : uint8_t {
+  /// All connect to each other.
+  direct,
+  /// Those that can and may do so are a site.
+  sites,
+  /// Each is a site, so nothing but ssh is tried.
+  ssh,
+  /// No job will run, so all links are tried, and Open MPI is not.
+  survey
+};
 
 /// A host that has been logged in to.
 struct Member {
   std::unique_ptr<Connection> connection;
   HostFacts facts;
-  /// The interfaces through which it reaches the other hosts.
-  std::set<std::string> interfaces = {};
+  /// It listens for the other hosts on this interface and address. With "",
+  /// the user has chosen the network, or the host connects to none.
+  std::string interface = {}, address = {};
+  /// If set, that is a tunnel, and the job may use nothing else.
+  bool staysInTunnel = false;
   /// It has been given this many of the dependencies, which only grow.
   size_t providedFiles = 0;
 };
 
+/// Returns true if these are more than one machine.
+bool spansHosts(llvm::ArrayRef<Member *> hosts);
+
 struct Network {
-  /// Hosts reach each other from these addresses of the internet.
-  std::set<std::string> publicAddresses;
   /// The key has the names of two hosts in ascending order. The value is the
   /// cost of the slower direction between them.
   std::map<std::pair<std::string, std::string>, cost::AlphaBeta> links;
@@ -42,12 +59,21 @@ struct Network {
   std::string advice = {};
 };
 
-/// Connects every host to every other as Open MPI will, and notes their
-/// interfaces. With `measures`, it also times the links, one after the other.
-/// It tries the low ports on which ranks listen, or with `takesAnyPort` high
-/// ones, such as the kernel gives to mpirun.
-Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures,
-                     bool takesAnyPort = false);
+struct ProbeOptions {
+  /// If set, the links are also timed, one after the other.
+  bool measures = false;
+  /// If set, the probe tries high ports, such as the kernel gives to mpirun,
+  /// and not the low ones on which ranks listen.
+  bool takesAnyPort = false;
+  /// Unless this is set, hosts that Open MPI may not connect stay apart.
+  bool triesAll = false;
+};
+
+/// Connects every host to every other as Open MPI will, but through TLS.
+Network probeNetwork(const Routing &routing, const ProbeOptions &options);
+
+/// Returns the path of the program that `probeNetwork` runs on the hosts.
+std::string probeProgram();
 
 /// Gives hosts of different `groups` the cost of the way through this host.
 /// Returns true if that is clearly slower than a link that was known.

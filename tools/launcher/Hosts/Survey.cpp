@@ -11,6 +11,7 @@
 #include "runtime/io/File.h"
 #include "tools/launcher/Hosts/Cluster.h"
 #include "tools/launcher/Hosts/GpuAdvice.h"
+#include "tools/launcher/Hosts/Routing.h"
 #include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
@@ -62,8 +63,8 @@ withScratch(llvm::function_ref<Result(const RunDirectory &)> visit) {
 }
 
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
-                                   std::optional<bool> forGpus,
-                                   bool allowsSites, bool needsNccl) {
+                                   std::optional<bool> forGpus, Reach reach,
+                                   bool needsNccl) {
   remote.complete();
   return withScratch<Survey>([&](const RunDirectory &run) {
     if (hosts.empty())
@@ -72,7 +73,7 @@ llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
           forGpus, needsNccl);
     Cluster cluster(hosts, remote, run, /*asksGpus=*/true,
                     /*measuresLinks=*/true, throwIfInterrupted, /*flags=*/{},
-                    allowsSites ? Reach::sites : Reach::direct);
+                    reach);
     std::vector<DetectedHost> all;
     for (const HostSlots &host : hosts)
       all.push_back({host.name, cluster.memberOf(host).facts, host.slots});
@@ -80,6 +81,12 @@ llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
     llvm::append_range(survey.notes, cluster.cleanUp());
     return survey;
   });
+}
+
+static void removeWorkingDirectory(Connection &host, const RunDirectory &run) {
+  if (!host.isLocal)
+    host.run(HostFolder::requiringOwner(run.identity()) + " && rm -rf " +
+             shellQuote(host.directory));
 }
 
 llvm::Expected<std::vector<DetectedHost>>
@@ -94,13 +101,28 @@ askForGpus(const HostList &hosts, const RemoteOptions &remote, bool needsAll) {
           connectTo(host.name, remote, run, throwIfInterrupted);
       found.push_back({host.name, HostFacts::of(*connection, /*asksGpus=*/true),
                        host.slots});
-      if (!connection->isLocal)
-        connection->run(HostFolder::requiringOwner(run.identity()) +
-                        " && rm -rf " + shellQuote(connection->directory));
+      removeWorkingDirectory(*connection, run);
       if (needsAll && found.back().facts.gpus.empty())
         break;
     }
     return found;
+  });
+}
+
+llvm::Expected<std::string> objectionToNetwork(const HostList &hosts,
+                                               const RemoteOptions &remote,
+                                               bool needsAll) {
+  return withScratch<std::string>([&](const RunDirectory &run) {
+    std::vector<Member> members(hosts.size());
+    for (auto [host, member] : llvm::zip(hosts, members)) {
+      member.connection = connectTo(host.name, remote, run, throwIfInterrupted);
+      member.facts = HostFacts::of(*member.connection, /*asksGpus=*/false);
+    }
+    const Routing routing(llvm::to_vector(llvm::make_pointer_range(members)),
+                          remote);
+    for (Member &member : members)
+      removeWorkingDirectory(*member.connection, run);
+    return needsAll || !routing.allowsAnyPair() ? routing.firstObjection() : "";
   });
 }
 

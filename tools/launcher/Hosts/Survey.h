@@ -26,18 +26,23 @@ struct Survey {
 
 /// Describes `hosts`, or this host if there are none. A host without a number
 /// of slots has a device for each GPU, or else one for all its cores. Without
-/// `forGpus`, the devices are GPUs if all hosts have some. With `allowsSites`,
-/// hosts need not reach each other. With `needsNccl`, it gets only the GPUs
-/// that NCCL can use.
+/// `forGpus`, the devices are GPUs if all hosts have some. With `needsNccl`, it
+/// gets only the GPUs that NCCL can use.
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
                                    std::optional<bool> forGpus,
-                                   bool allowsSites = false,
+                                   Reach reach = Reach::direct,
                                    bool needsNccl = false);
 
 /// Only asks `hosts`, or this host if there are none, for their facts. With
 /// `needsAll`, the list ends at the first that has no GPU.
 llvm::Expected<std::vector<DetectedHost>>
 askForGpus(const HostList &hosts, const RemoteOptions &remote, bool needsAll);
+
+/// Only asks `hosts` for their routes. Returns why Open MPI may not connect all
+/// of them, or without `needsAll` any two, or else "".
+llvm::Expected<std::string> objectionToNetwork(const HostList &hosts,
+                                               const RemoteOptions &remote,
+                                               bool needsAll);
 
 /// A program that measures all hosts at once, such as that of `partita
 /// profile`.

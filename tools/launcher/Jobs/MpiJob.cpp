@@ -8,8 +8,11 @@
 #include "tools/launcher/Jobs/MpiJob.h"
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
+#include "tools/launcher/Hosts/Routing.h"
+#include "tools/launcher/Jobs/Confinement.h"
 #include "llvm/ADT/StringExtras.h"
 #include <filesystem>
+#include <set>
 #include <unistd.h>
 
 namespace partita::launch {
@@ -103,17 +106,16 @@ MpiJob::~MpiJob() {
 void MpiJob::abort() { mpirun.send(aborting(mpirun)); }
 
 Words MpiJob::networkOptions(const Member &host) const {
-  if (std::getenv("OMPI_MCA_oob_tcp_if_include") ||
-      std::getenv("OMPI_MCA_oob_tcp_if_exclude"))
+  if (namesNetworkOfMpi("oob"))
     return {};
   // One list serves all daemons of Open MPI 4, which ignore the names that they
   // lack. Those of Open MPI 5 crash on them, so each gets its own.
   std::set<std::string> names;
   for (const Part &part : parts) {
-    if (part.host->facts.configuresMpi || part.host->interfaces.empty())
+    if (part.host->facts.configuresMpi || part.host->interface.empty())
       return {};
     if (!mpi.hasPrrte || part.host == &host)
-      names.insert(part.host->interfaces.begin(), part.host->interfaces.end());
+      names.insert(part.host->interface);
   }
   return mpi.option(OpenMpi::daemonInterfaces, llvm::join(names, ","));
 }
@@ -131,16 +133,16 @@ std::string MpiJob::scriptOfHead() const {
     command.emplace_back("OMPI_MCA_orte_execute_quiet=1");
   // This is how the mpirun of Open MPI 5 makes prterun read its options.
   command.emplace_back("PRTE_MCA_schizo_proxy=ompi");
-  Words start = host.isLocal ? Words{mpi.mpirun} : toolOn(host, mpi.starter);
-  if (llvm::all_of(parts, [&](const Part &part) {
-        return part.host == &head || part.host->connection->isLocal;
-      }))
-    start = onLoopback(start, host.isLocal
-                                  ? helperPath(kLoopbackLibrary)
-                                  : joinPath(host.directory, kLoopbackLibrary));
-  else
-    llvm::append_range(start, networkOptions(head));
-  llvm::append_range(command, start);
+  const bool spans = spansHosts(
+      llvm::map_to_vector(parts, [](const Part &part) { return part.host; }));
+  const Words network = spans ? networkOptions(head) : Words();
+  if (!spans)
+    llvm::append_range(command, confiningToLoopback(&head));
+  else if (!network.empty())
+    llvm::append_range(command, confiningDaemon(head));
+  llvm::append_range(command, host.isLocal ? Words{mpi.mpirun}
+                                           : toolOn(host, mpi.starter));
+  llvm::append_range(command, network);
   llvm::append_range(command, kUsualMpirunOptions);
   auto set = [&](OpenMpi::Parameter parameter, const std::string &value) {
     llvm::append_range(command, mpi.option(parameter, value));
@@ -178,15 +180,17 @@ void MpiJob::startDaemon(StringRef request) {
     Connection &host = *part.host->connection;
     if (host.isLocal || host.name != request.split(' ').first)
       continue;
+    const Words network = networkOptions(*part.host);
+    Words start = network.empty() ? Words() : confiningDaemon(*part.host);
+    llvm::append_range(start, toolOn(host, mpi.daemon));
     // The last value of a parameter counts.
-    Words own = mpi.hasPrrte ? networkOptions(*part.host) : Words();
+    Words own = mpi.hasPrrte ? network : Words();
     // The daemon of Open MPI 5 forks unless it is told not to.
     if (mpi.hasPrrte)
       own.emplace_back("--leave-session-attached");
-    daemons.emplace_back(host,
-                         (execOn(host) + quoteAll(toolOn(host, mpi.daemon)) +
-                          " " + before + after + " " + quoteAll(own))
-                             .str());
+    daemons.emplace_back(host, (execOn(host) + quoteAll(start) + " " + before +
+                                after + " " + quoteAll(own))
+                                   .str());
   }
 }
 

@@ -130,8 +130,7 @@ private:
   /// saved.
   std::vector<HostList> sites;
   std::vector<CheckpointIndex> rescues;
-  bool hasAskedForDiloco = false, isRelayPriced = false, hasWarned = false,
-       hasTrained = false;
+  bool hasAskedForDiloco = false, isRelayPriced = false, hasTrained = false;
   std::chrono::steady_clock::time_point signalled;
   /// The job is being stopped for this host, unless it is "".
   std::string returnedHost;
@@ -356,13 +355,6 @@ Ending::Plan MpiLauncher::divide(const HostList &placement,
                 "and --pipeline so that it does" +
                 (cause.empty() ? "" : ". As it is, " + cause));
   }
-  if (const auto &exposed = cluster.network().publicAddresses;
-      !exposed.empty() && sites.size() < placement.size() &&
-      !std::exchange(hasWarned, true))
-    training.warn("ranks will listen on public addresses (" +
-                  llvm::join(exposed, ", ") +
-                  ") without encryption or authentication; let a firewall "
-                  "admit only the other hosts, or use a VPN");
   if (sites.size() == 1)
     return Ending::suits;
   if (!std::exchange(isRelayPriced, true) && cluster.relayBetween(sites))

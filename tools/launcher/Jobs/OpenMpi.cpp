@@ -9,6 +9,7 @@
 #include "codegen/Program/LinkFile.h"
 #include "partita/types.h"
 #include "runtime/io/File.h"
+#include "tools/launcher/Jobs/Confinement.h"
 
 namespace partita::launch {
 
@@ -50,26 +51,10 @@ OpenMpi::OpenMpi()
   settings = after("path:sysconfdir:");
 }
 
-Words onLoopback(const Words &mpirun, const std::string &library) {
-  // LD_PRELOAD cannot hold a path with spaces, so it names a descriptor. The
-  // ranks share memory, and get the variable as it was.
-  constexpr char kScript[] = R"sh(
-export OMPI_MCA_pml="${OMPI_MCA_pml-ob1}" OMPI_MCA_btl="${OMPI_MCA_btl-self,vader}"
-export NCCL_SOCKET_IFNAME="${NCCL_SOCKET_IFNAME-=lo}"
-export OMPI_MCA_mca_base_env_list="LD_PRELOAD=${LD_PRELOAD:-:}${OMPI_MCA_mca_base_env_list:+;$OMPI_MCA_mca_base_env_list}"
-export LD_PRELOAD="$LD_PRELOAD:/proc/$$/fd/9"
-exec "$@" 9<"$0"
-)sh";
-  Words command = {"sh", "-c", kScript, library};
-  llvm::append_range(command, mpirun);
-  return command;
-}
-
-Words mpirunOnThisHost(int64_t processes) {
+Words localMpirun() {
   std::string mpirun = codegen::findClusterTool("mpirun");
   if (mpirun.empty())
     return {};
-  const std::string count = std::to_string(processes);
   // It insists on a login command, although it uses none here.
   Words command = {"env",
                    "-u",
@@ -79,10 +64,17 @@ Words mpirunOnThisHost(int64_t processes) {
                    "OMPI_MCA_plm_rsh_agent=false",
                    "PRTE_MCA_plm_ssh_agent=false",
                    "OMPI_MCA_orte_execute_quiet=1"};
-  llvm::append_range(command, onLoopback({outsideOfBin(mpirun)},
-                                         helperPath(kLoopbackLibrary)));
+  llvm::append_range(command, confiningToLoopback(/*host=*/nullptr));
+  command.push_back(outsideOfBin(mpirun));
   llvm::append_range(command, kUsualMpirunOptions);
-  llvm::append_values(command, "--host", "localhost:" + count, "-np", count);
+  return command;
+}
+
+Words mpirunOnThisHost(int64_t processes) {
+  const std::string count = std::to_string(processes);
+  Words command = localMpirun();
+  if (!command.empty())
+    llvm::append_values(command, "--host", "localhost:" + count, "-np", count);
   return command;
 }
 

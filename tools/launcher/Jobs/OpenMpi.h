@@ -49,11 +49,9 @@ constexpr const char *kUsualMpirunOptions[] = {
     "--noprefix", "--allow-run-as-root", "--oversubscribe", "--bind-to",
     "none"};
 
-constexpr char kLoopbackLibrary[] = "partita-loopback.so";
-
-/// Returns a command in place of `mpirun` under which neither it nor its ranks
-/// listen beyond loopback. `library` is the host's path of kLoopbackLibrary.
-Words onLoopback(const Words &mpirun, const std::string &library);
+/// Returns the words of an mpirun for a job on this host alone, up to the hosts
+/// and their number of processes, or none if there is no mpirun.
+Words localMpirun();
 
 /// Returns the words that start a program several times on this host, or none
 /// if there is no mpirun.

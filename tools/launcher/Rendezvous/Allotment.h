@@ -14,9 +14,15 @@
 #ifndef PARTITA_TOOLS_LAUNCHER_RENDEZVOUS_ALLOTMENT_H
 #define PARTITA_TOOLS_LAUNCHER_RENDEZVOUS_ALLOTMENT_H
 
-#include "tools/launcher/Rendezvous/Peer.h"
+#include "tools/launcher/Sockets/Peer.h"
 
 namespace partita::copies {
+
+using net::decode;
+using net::encode;
+using net::Gate;
+using net::Message;
+using net::Peer;
 
 struct Allotment {
   /// These are the numbers of the processors that the copy is bound to.

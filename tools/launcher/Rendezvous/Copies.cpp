@@ -7,8 +7,10 @@
 
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
+#include "tools/launcher/Hosts/Routing.h"
 #include "tools/launcher/Rendezvous/Roles.h"
 #include "tools/launcher/Rendezvous/Session.h"
+#include "tools/launcher/Sockets/Routes.h"
 #include "llvm/Support/FormatVariadic.h"
 
 namespace partita::copies {
@@ -27,6 +29,13 @@ Outcome takePart(const Request &request, Work &work) {
     return {kUsage, llvm::formatv("RANK: found {0}, expected a number from 0 "
                                   "and below the WORLD_SIZE of {1}",
                                   launch.rank, launch.size)};
+  // With a tunnel, the run decides once it knows the routes between its hosts.
+  if (!launch.isOnOneHost && !request.trustsNetwork && !net::hasWireGuard())
+    return {
+        kFailure,
+        launch::askingForConsent("the nodes of this job", /*areCopies=*/true) +
+            "\nNodes that share no home also need one secret in " +
+            kJobKeyVariable + "."};
   try {
     return launch.rank == 0 ? lead(request, work) : follow(request);
   } catch (const launch::Interrupted &) {

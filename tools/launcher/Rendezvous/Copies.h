@@ -30,6 +30,8 @@ struct Request {
   launch::Words options;
   /// A copy that has joined is lost after so many seconds of silence.
   double timeout;
+  /// See RemoteOptions.
+  bool trustsNetwork;
   std::chrono::steady_clock::time_point started =
       std::chrono::steady_clock::now();
 

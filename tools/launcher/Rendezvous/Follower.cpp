@@ -10,9 +10,9 @@
 #include "runtime/io/File.h"
 #include "tools/launcher/Rendezvous/Roles.h"
 #include "tools/launcher/Rendezvous/Session.h"
+#include "tools/launcher/Run/Privacy.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
 #include <filesystem>
 #include <fstream>
@@ -61,7 +61,7 @@ static std::string replaceCache() {
     fs::create_directories(own.c_str(), ignored);
   llvm::SmallString<128> fresh;
   if (access(own.c_str(), W_OK) == 0 ||
-      llvm::sys::fs::createUniqueDirectory("partita", fresh))
+      launch::makeTemporaryFolder("partita", fresh))
     return "";
   setenv("XDG_CACHE_HOME", fresh.c_str(), /*replace=*/1);
   return fresh.c_str();
@@ -90,7 +90,7 @@ static Outcome outcomeOf(const Message &end) {
 }
 
 Outcome follow(const Request &request) {
-  Peer leader{Descriptor()};
+  Peer leader;
   bool hasAskedToStop = false;
   std::optional<Message> message;
   // Until the job begins, a new leader may take the place of the first.

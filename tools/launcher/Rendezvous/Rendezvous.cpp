@@ -11,10 +11,10 @@
 #include "runtime/base/CommandLine.h"
 #include "runtime/base/HostShare.h"
 #include "tools/launcher/Hosts/Connection.h"
-#include "tools/launcher/Run/DirectoryIdentity.h"
+#include "tools/launcher/Rendezvous/JobKey.h"
+#include "tools/launcher/Sockets/Routes.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/SHA256.h"
 #include "llvm/Support/xxhash.h"
 #include <thread>
 
@@ -24,19 +24,20 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-constexpr char kProtocol[] = "partita-copies 2";
 /// Another program may hold a port, so the leader takes the first free one of
 /// this many consecutive ports.
 constexpr int kPorts = 4;
 constexpr double kSecondsOfSilentWait = 10;
+/// The leader is most likely on one of so many first hosts.
+constexpr size_t kLikelyNames = 2;
 constexpr char kAdvice[] =
     "; a larger --host-timeout waits longer, and PARTITA_COPIES=off makes each "
     "copy a run of its own";
 
+const Message kWelcome = {"welcome"};
+
 /// These are the fields of a follower's first message.
 enum Hello : uint8_t {
-  proof,
-  nonce,
   rank,
   size,
   host,
@@ -54,14 +55,31 @@ int firstPortOf(const Launch &launch) {
   return 20000 + int(llvm::xxh3_64bits(launch.job) % 9000);
 }
 
-std::string proofOf(const Launch &launch, const char *role,
-                    const std::string &challenge) {
-  // If $PARTITA_JOB_KEY is set, it replaces the user's name, which may differ
-  // between nodes.
-  llvm::StringRef key = std::getenv(kJobKeyVariable);
-  return llvm::toHex(llvm::SHA256::hash(llvm::arrayRefFromStringRef(
-      encode({role, challenge, launch.job, key.str(),
-              key.empty() ? launch::userName() : ""}))));
+constexpr char kLoopback[] = "127.0.0.1";
+
+bool isLoopback(llvm::StringRef address) { return address.starts_with("127."); }
+
+/// Returns the address at which the leader listens if it is on this host.
+std::string addressOfLeader(const Launch &launch) {
+  if (launch.isOnOneHost)
+    return kLoopback;
+  // Under Slurm, the second name is MASTER_ADDR if the user has set that.
+  Message addresses;
+  for (const std::string &name :
+       llvm::reverse(llvm::ArrayRef(launch.firstHost).take_front(kLikelyNames)))
+    addresses.push_back(launch::addressOf(name));
+  addresses.push_back(launch::addressOf(hostName()));
+  // A host's own name often stands for its loopback interface.
+  llvm::erase_if(addresses, isLoopback);
+  for (const std::string &address : addresses)
+    if (!net::interfaceOf(address).empty())
+      return address;
+  // The others are those of another node, or of a service in front of a pod.
+  for (const std::string &address : addresses)
+    if (std::optional<net::Route> route = net::routeTo(address))
+      return route->source;
+  std::string usual = net::usualAddress();
+  return usual.empty() ? kLoopback : usual;
 }
 
 void note(const std::string &text) {
@@ -112,52 +130,54 @@ std::string objectionTo(const Message &hello, int number,
   return "";
 }
 
-Gate openGate(const Launch &launch) {
+Gate openGate(const Launch &launch, const std::string &address,
+              const net::Key &key) {
   int first = firstPortOf(launch);
   for (int port = first; port < first + kPorts; ++port)
-    if (Gate gate(launch.isOnOneHost ? "127.0.0.1" : "0.0.0.0", port);
-        gate.isOpen()) {
-      gate.greet = [] { return Message{kProtocol, randomToken()}; };
+    if (Gate gate(address, port, key); gate.isOpen())
       return gate;
-    }
   throw Error(llvm::formatv("the TCP ports {0} to {1} of {2} are taken; start "
                             "the job again, with another MASTER_PORT",
                             first, first + kPorts - 1, hostName()));
 }
 
-/// Returns true if `peer` is the leader of this job, and has let this copy in.
-bool introduce(Peer &peer, const Request &request, const Allotment &own) {
-  constexpr double kSecondsToAnswer = 5;
-  const Launch &launch = request.launch;
-  Message greeting = peer.receive(kSecondsToAnswer).value_or(Message());
-  if (greeting.size() != 2 || greeting[0] != kProtocol)
-    return false;
-  std::string challenge = randomToken();
-  peer.send({proofOf(launch, "follower", greeting[1]), challenge,
-             std::to_string(launch.rank), std::to_string(launch.size),
-             hostName(), peer.ownAddress(), own.str(), encode(request.options),
-             std::to_string(secondsSince(request.started))});
-  return peer.receive(kSecondsToAnswer) ==
-         Message{proofOf(launch, "leader", challenge)};
-}
-
-/// Tries the job's ports on the host `name`, and returns the connection to the
-/// leader if it is there. Sets `hasMetOther` if something else listens there.
-std::optional<Peer> knockAt(const std::string &name, const Request &request,
-                            const Allotment &own, bool &hasMetOther) {
-  constexpr double kSecondsToConnect = 2;
-  int first = firstPortOf(request.launch);
-  for (int port = first; port < first + kPorts; ++port) {
-    launch::throwIfInterrupted();
-    Peer peer = Peer::connect(name, port, kSecondsToConnect);
-    if (peer.isBroken())
-      continue;
-    if (introduce(peer, request, own))
-      return peer;
-    hasMetOther = true;
+/// Is a copy that looks for the leader.
+struct Visitor {
+  /// Returns true if the leader has let this copy in.
+  bool introduce(Peer &leader) const {
+    constexpr double kSecondsToAnswer = 5;
+    const Launch &launch = request.launch;
+    leader.send({std::to_string(launch.rank), std::to_string(launch.size),
+                 hostName(), leader.ownAddress(), own.str(),
+                 encode(request.options),
+                 std::to_string(secondsSince(request.started))});
+    return leader.receive(kSecondsToAnswer) == kWelcome;
   }
-  return std::nullopt;
-}
+
+  /// Tries the job's ports on the host `name`, and returns the connection to
+  /// the leader if it is there.
+  std::optional<Peer> knockAt(const std::string &name) {
+    constexpr double kSecondsToConnect = 2;
+    std::string address = launch::addressOf(name);
+    if (isLoopback(address))
+      address = addressOfLeader(request.launch);
+    int first = firstPortOf(request.launch);
+    for (int port = first; !address.empty() && port < first + kPorts; ++port) {
+      launch::throwIfInterrupted();
+      Peer peer = Peer::connect(address, port, key.key, kSecondsToConnect);
+      if (introduce(peer))
+        return peer;
+      isRefused |= peer.isRefused();
+    }
+    return std::nullopt;
+  }
+
+  const Request &request;
+  const JobKey &key;
+  Allotment own = {};
+  /// Something without this job's key listens at one of its ports.
+  bool isRefused = false;
+};
 
 std::string describeReplacement(int number, const std::string &newcomer) {
   return "a later " + describeCopy(number, newcomer) +
@@ -174,7 +194,7 @@ void admit(Gate::Arrival arrival, const Request &request, Followers &joined) {
   if (!llvm::to_integer(hello[rank], number) || number < 0 ||
       !llvm::to_float(hello[age], seconds) || !(seconds >= 0 && seconds < 1e9))
     return;
-  arrival.peer.send({proofOf(request.launch, "leader", hello[nonce])});
+  arrival.peer.send(kWelcome);
   Clock::time_point now = Clock::now();
   Follower follower{std::move(arrival.peer),
                     hello[host],
@@ -223,11 +243,20 @@ std::string describeCopy(int rank, const std::string &host) {
 
 void awaitFollowers(const Request &request, Followers &joined) {
   const Launch &launch = request.launch;
+  const JobKey key(launch);
+  const std::string address = addressOfLeader(launch);
   // If a leader of an earlier attempt still listens on this host, meeting
   // another copy 0 makes it exit.
-  bool hasMetOther = false;
-  knockAt("127.0.0.1", request, Allotment(), hasMetOther);
-  Gate gate = openGate(launch);
+  Visitor{request, key}.knockAt(address);
+  Gate gate = openGate(launch, address, key.key);
+  std::string stranger;
+  gate.onRefusal = [&](const Peer &peer) {
+    if (key.isNew() && JobKey::isNewLabel(peer.claimedLabel()))
+      key.giveUp("another");
+    if (!peer.claimedLabel().empty())
+      stranger = ". A copy that was turned away is of another job, or " +
+                 key.describeOther();
+  };
   double seconds = request.secondsToJoin();
   bool hasSaid = false;
   for (auto start = Clock::now();;) {
@@ -260,56 +289,61 @@ void awaitFollowers(const Request &request, Followers &joined) {
       throw Error(unfit->second.objection);
     if (!isComplete && !hasObjection && secondsSince(start) > seconds)
       throw Error(llvm::formatv(
-          "{0} did not reach TCP port {1} of {2} within {3:F0} s. See its "
-          "output, and that each copy has its own RANK{4}{5}",
+          "{0} did not reach TCP port {1} of {2} ({3}) within {4:F0} s. See "
+          "its "
+          "output, and that each copy has its own RANK and{5}{6}{7}",
           describeMissing(launch.size, joined), gate.port(), hostName(),
-          seconds,
-          launch.isOnOneHost ? " and, on several nodes, a MASTER_ADDR that is "
-                               "not of loopback"
-                             : "",
-          kAdvice));
+          address, seconds,
+          launch.isOnOneHost
+              ? ", on several nodes, a MASTER_ADDR that is not of loopback"
+              : " can reach that address, which MASTER_ADDR chooses",
+          stranger, kAdvice));
     if (!isComplete && secondsSince(start) > kSecondsOfSilentWait &&
         !std::exchange(hasSaid, true))
-      note(llvm::formatv("for {0}, at most {1:F0} s",
-                         describeMissing(launch.size, joined), seconds));
+      note(llvm::formatv("for {0}, at most {1:F0} s{2}",
+                         describeMissing(launch.size, joined), seconds,
+                         stranger));
     if (std::optional<Gate::Arrival> arrival = gate.next();
-        arrival && arrival->message.size() == fields &&
-        arrival->message[proof] ==
-            proofOf(launch, "follower", arrival->greeting[1]))
+        arrival && arrival->message.size() == fields)
       admit(std::move(*arrival), request, joined);
   }
 }
 
 Peer findLeader(const Request &request) {
-  constexpr size_t kLikelyNames = 2;
   const Launch &launch = request.launch;
-  Message names = launch.isOnOneHost ? Message{"127.0.0.1"} : launch.firstHost;
+  Message names = launch.isOnOneHost ? Message{kLoopback} : launch.firstHost;
   llvm::ArrayRef likely = llvm::ArrayRef(names).take_front(kLikelyNames),
                  others = llvm::ArrayRef(names).drop_front(likely.size());
   int first = firstPortOf(launch);
   std::string place = llvm::formatv(
       "copy 0 on {0}{1}, at TCP ports {2} to {3}", llvm::join(likely, " or "),
       others.empty() ? "" : " or another node", first, first + kPorts - 1);
-  Allotment own = Allotment::ofThisCopy();
-  bool hasSaid = false, hasMetOther = false;
+  const JobKey key(launch);
+  Visitor visitor{request, key, Allotment::ofThisCopy()};
+  const std::string refusal =
+      "What listens there is of another job, or " + key.describeOther();
+  bool hasSaid = false;
   size_t next = 0;
   for (auto start = Clock::now(); secondsSince(start) < request.secondsToJoin();
        std::this_thread::sleep_for(std::chrono::milliseconds(200))) {
     for (const std::string &name : likely)
-      if (std::optional<Peer> peer = knockAt(name, request, own, hasMetOther))
+      if (std::optional<Peer> peer = visitor.knockAt(name))
         return std::move(*peer);
     // The leader may also be on any other node. Each round tries the next of
     // them for about 0.2 s, so that the likely names are soon tried again.
     auto turn = Clock::now();
     for (size_t tried = 0; tried < others.size() && secondsSince(turn) < 0.2;
          ++tried)
-      if (std::optional<Peer> peer = knockAt(others[next++ % others.size()],
-                                             request, own, hasMetOther))
+      if (std::optional<Peer> peer =
+              visitor.knockAt(others[next++ % others.size()]))
         return std::move(*peer);
+    if (visitor.isRefused && key.isNew())
+      key.giveUp("copy 0");
     if (secondsSince(start) > kSecondsOfSilentWait &&
         !std::exchange(hasSaid, true))
-      note(llvm::formatv("for {0}, at most {1:F0} s", place,
-                         request.secondsToJoin()));
+      note(llvm::formatv("for {0}, at most {1:F0} s{2}", place,
+                         request.secondsToJoin(),
+                         visitor.isRefused ? ". " + refusal : ""));
   }
   bool hasAddress = llvm::any_of(likely, [](const std::string &name) {
     return !launch::addressOf(name).empty();
@@ -318,11 +352,10 @@ Peer findLeader(const Request &request) {
       "{0} did not find {1}, within {2:F0} s. {3}{4}",
       describeCopy(launch.rank, hostName()), place, request.secondsToJoin(),
       !hasAddress ? "That name has no IPv4 address here"
-      : hasMetOther
-          ? "What listens there is of another job or another user than " +
-                launch::userName() + ", or has another PARTITA_JOB_KEY"
-          : "It has not started or has given up, or a firewall is "
-            "in between",
+      : visitor.isRefused
+          ? refusal
+          : "It has not started or has given up, or listens at another "
+            "address, or a firewall is in between",
       kAdvice));
 }
 

@@ -9,10 +9,9 @@
 // Copy 0 is the leader, and the others, its followers, connect to it over TCP.
 //
 // The leader listens on a port that is derived from the job's identity, since
-// torchrun or a process group holds MASTER_PORT. The leader sends first, so
-// that a follower sends nothing to an unrelated server. Each side then proves
-// that it knows that identity, and $PARTITA_JOB_KEY or else the name of the
-// user. The leader runs nothing that it is sent.
+// torchrun or a process group holds MASTER_PORT. The TLS handshake proves to
+// each side that the other has the JobKey. The leader runs nothing that it is
+// sent.
 //
 // Most schedulers set the same variables in every attempt of a job, so a copy
 // that is left from the last attempt may still be waiting. Of two copies with

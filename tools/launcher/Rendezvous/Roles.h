@@ -10,7 +10,7 @@
 //   begin ALLOTMENT      to all followers, once the job is complete. Only the
 //                        first copy of a host gets an allotment, and starts the
 //                        ranks there
-//   session PORT TOKEN   to a follower; see Session.h
+//   session PORT SECRET  to a follower; see Session.h
 //   end CODE ERROR       to all followers
 //   stop                 from a follower that has got a signal
 //

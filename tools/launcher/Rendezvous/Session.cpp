@@ -15,13 +15,13 @@
 #include <cstdio>
 #include <fcntl.h>
 #include <fstream>
-#include <poll.h>
 #include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
 #include <thread>
 
 namespace partita::copies {
+
+using namespace net;
 
 /// The connections of a session have the numbers of the standard streams.
 constexpr int kControl = 3, kConnections = 4;
@@ -29,27 +29,10 @@ constexpr double kSecondsToConnect = 30;
 /// ssh has this exit code for a failure of its own.
 constexpr int kLoginFailed = 255;
 
-/// Copies a stream to its end. Either descriptor may be non-blocking.
-static void pump(int from, int to) {
-  auto transfer = [](int descriptor, short event, auto operation) {
-    for (pollfd wanted = {descriptor, event, 0};; poll(&wanted, 1, -1))
-      if (ssize_t count = operation();
-          count >= 0 || (errno != EAGAIN && errno != EINTR))
-        return count;
-  };
-  std::vector<char> bytes(1 << 18);
-  while (true) {
-    ssize_t count = transfer(
-        from, POLLIN, [&] { return read(from, bytes.data(), bytes.size()); });
-    if (count <= 0)
-      return;
-    for (ssize_t sent = 0, more = 0; sent < count; sent += more)
-      if (more =
-              transfer(to, POLLOUT,
-                       [&] { return write(to, &bytes[sent], count - sent); });
-          more < 0)
-        return;
-  }
+using Connections = std::array<Peer, kConnections>;
+
+static Key keyOf(const std::string &secret) {
+  return Key::derive(secret, "session");
 }
 
 static int reportGone(const std::string &target) {
@@ -60,17 +43,14 @@ static int reportGone(const std::string &target) {
 int requestSession(const std::string &directory, const std::string &target,
                    const std::string &command) {
   std::string route = directory + "/" + kRoute + target, address,
-              token = randomToken();
+              secret = randomSecret();
   if (!(std::ifstream(route) >> address))
     return reportGone(target);
-  std::vector<Peer> peers;
-  peers.reserve(kConnections);
-  for (int each = 0; each < kConnections; ++each)
-    peers.emplace_back(Descriptor());
+  Connections peers;
   {
-    Gate gate(address, /*port=*/0);
+    Gate gate(address, /*port=*/0, keyOf(secret));
     Peer::connect(directory + "/" + kLeaderSocket)
-        .send({target, std::to_string(gate.port()), token});
+        .send({target, std::to_string(gate.port()), secret});
     auto start = std::chrono::steady_clock::now();
     for (int next = 0; next < kConnections;) {
       if (access(route.c_str(), F_OK) != 0)
@@ -84,7 +64,7 @@ int requestSession(const std::string &directory, const std::string &target,
       }
       std::optional<Gate::Arrival> arrival = gate.next();
       for (int each = 0; arrival && each < kConnections; ++each)
-        if (arrival->message == Message{token, std::to_string(each)}) {
+        if (arrival->message == Message{std::to_string(each)}) {
           peers[each] = std::move(arrival->peer);
           ++next;
         }
@@ -92,11 +72,16 @@ int requestSession(const std::string &directory, const std::string &target,
   }
   peers[kControl].send({command});
   // The input may never end, so its thread outlives this function.
-  std::thread([input = std::move(peers[STDIN_FILENO])] {
-    pump(STDIN_FILENO, input.descriptor());
+  std::thread([input = std::move(peers[STDIN_FILENO])]() mutable {
+    input.sendStream(STDIN_FILENO);
   }).detach();
-  std::thread output(pump, peers[STDOUT_FILENO].descriptor(), STDOUT_FILENO),
-      errors(pump, peers[STDERR_FILENO].descriptor(), STDERR_FILENO);
+  auto passOn = [&](int stream) {
+    if (!peers[stream].receiveStream(stream))
+      _exit(reportGone(target));
+    // The sender must learn that nobody reads any more.
+    peers[stream] = Peer();
+  };
+  std::thread output(passOn, STDOUT_FILENO), errors(passOn, STDERR_FILENO);
   std::optional<Message> code = peers[kControl].receive(HUGE_VAL);
   if (!code)
     _exit(reportGone(target));
@@ -105,14 +90,43 @@ int requestSession(const std::string &directory, const std::string &target,
   return int(std::strtol(code->front().c_str(), nullptr, 10));
 }
 
-[[noreturn]] static void runCommand(const std::vector<Peer> &peers,
+/// Runs a command with a pipe for each standard stream, whose other end a
+/// thread joins to the stream's connection. Then ends this process.
+[[noreturn]] static void runCommand(Connections &peers,
                                     const std::string &command) {
+  std::array<Descriptor, kControl> own, theirs;
   for (int stream = 0; stream < kControl; ++stream) {
-    dup2(peers[stream].descriptor(), stream);
-    fcntl(stream, F_SETFL, 0);
+    int ends[2] = {-1, -1};
+    if (pipe2(ends, O_CLOEXEC) != 0)
+      _exit(kLoginFailed);
+    own[stream] = Descriptor(ends[stream == STDIN_FILENO]);
+    theirs[stream] = Descriptor(ends[stream != STDIN_FILENO]);
   }
-  execl("/bin/sh", "sh", "-c", command.c_str(), nullptr);
-  _exit(kLoginFailed);
+  pid_t child = fork();
+  if (child == 0) {
+    for (int stream = 0; stream < kControl; ++stream)
+      dup2(theirs[stream].get(), stream);
+    execl("/bin/sh", "sh", "-c", command.c_str(), nullptr);
+    _exit(kLoginFailed);
+  }
+  theirs = decltype(theirs)();
+  std::signal(SIGPIPE, SIG_IGN);
+  auto passOn = [&](int stream) {
+    Descriptor pipe = std::move(own[stream]);
+    Peer peer = std::move(peers[stream]);
+    if (stream == STDIN_FILENO)
+      peer.receiveStream(pipe.get());
+    else
+      peer.sendStream(pipe.get());
+  };
+  std::thread(passOn, STDIN_FILENO).detach();
+  std::thread output(passOn, STDOUT_FILENO), errors(passOn, STDERR_FILENO);
+  if (int status = 0; child > 0 && waitpid(child, &status, 0) == child)
+    peers[kControl].send({std::to_string(
+        WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status))});
+  output.join();
+  errors.join();
+  _exit(0);
 }
 
 void serveSession(const std::string &leader, const Message &request) {
@@ -126,21 +140,16 @@ void serveSession(const std::string &leader, const Message &request) {
                                    std::end(kStopSignals), number) > 0
                             ? SIG_IGN
                             : SIG_DFL);
-  std::vector<Peer> peers;
+  Connections peers;
   for (int each = 0; each < kConnections; ++each) {
-    peers.push_back(
+    peers[each] =
         Peer::connect(leader, int(std::strtol(request[1].c_str(), nullptr, 10)),
-                      kSecondsToConnect));
-    peers.back().send({request[2], std::to_string(each)});
+                      keyOf(request[2]), kSecondsToConnect);
+    peers[each].send({std::to_string(each)});
   }
-  std::optional<Message> command = peers[kControl].receive(kSecondsToConnect);
-  pid_t child = command ? fork() : -1;
-  if (command && child == 0)
+  if (std::optional<Message> command =
+          peers[kControl].receive(kSecondsToConnect))
     runCommand(peers, command->front());
-  peers.erase(peers.begin(), peers.begin() + kControl);
-  if (int status = 0; child > 0 && waitpid(child, &status, 0) == child)
-    peers.back().send({std::to_string(
-        WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status))});
   _exit(0);
 }
 

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // The command's side of a session listens on a free port, and has the leader
-// pass that on with a random token. The copy then connects once for each
+// pass that on with a new secret. The copy then connects once for each
 // standard stream and once for the exit code, and the port closes again.
 //
 //===----------------------------------------------------------------------===//
@@ -14,7 +14,7 @@
 #ifndef PARTITA_TOOLS_LAUNCHER_RENDEZVOUS_SESSION_H
 #define PARTITA_TOOLS_LAUNCHER_RENDEZVOUS_SESSION_H
 
-#include "tools/launcher/Rendezvous/Peer.h"
+#include "tools/launcher/Sockets/Peer.h"
 
 namespace partita::copies {
 
@@ -30,7 +30,7 @@ int requestSession(const std::string &directory, const std::string &target,
                    const std::string &command);
 
 /// Serves a session in a new child process. The message is the leader's.
-void serveSession(const std::string &leader, const Message &request);
+void serveSession(const std::string &leader, const net::Message &request);
 
 } // namespace partita::copies
 

@@ -13,18 +13,22 @@
 
 namespace partita::launch {
 
+bool splitsReplicas(const Training &training) {
+  plan::Plan asked = training.pipeline.merged();
+  int64_t size = std::max<int64_t>(asked.zeroGroup, 1) *
+                 std::max<int64_t>(asked.pipeline.numPipeRanks(), 1);
+  return llvm::any_of(training.hosts, [&](const HostSlots &host) {
+    return host.slots % size != 0;
+  });
+}
+
 Reach reachOf(const Training &training) {
   const PipelineOptions &options = training.pipeline;
   plan::Plan asked = options.merged();
   if (!training.relays || (!asked.isDiloco() && !options.allowsDiloco))
     return Reach::direct;
-  int64_t size = std::max<int64_t>(asked.zeroGroup, 1) *
-                 std::max<int64_t>(asked.pipeline.numPipeRanks(), 1);
   bool holdReplicas = asked.isDiloco() && !options.hasGrid() &&
-                      options.planFile.empty() &&
-                      llvm::all_of(training.hosts, [&](const HostSlots &host) {
-                        return host.slots % size == 0;
-                      });
+                      options.planFile.empty() && !splitsReplicas(training);
   return holdReplicas ? Reach::ssh : Reach::sites;
 }
 

@@ -20,6 +20,9 @@ namespace partita::launch {
 
 /// Returns what the options need between the hosts, before there is a plan.
 Reach reachOf(const Training &training);
+/// Returns true if --zero-group and --pipeline leave a host a part of a
+/// replica.
+bool splitsReplicas(const Training &training);
 /// Tells the compiler of --steps, if the period depends on them.
 void expectSteps(const Flags &programFlags, PipelineOptions &options);
 /// Turns --allow diloco into --sync diloco.

@@ -21,6 +21,9 @@
 
 namespace partita::launch {
 
+/// With the value 1, this variable stands for --trust-network.
+constexpr char kTrustVariable[] = "PARTITA_TRUST_NETWORK";
+
 struct RemoteOptions {
   /// Runs a command on a host. It is split at spaces.
   std::string ssh;
@@ -28,6 +31,8 @@ struct RemoteOptions {
   std::string directory;
   /// Seconds of silence after which a host is lost.
   double timeout = 60;
+  /// If set, Open MPI and NCCL may connect the hosts; see Routing.h.
+  bool trustsNetwork = llvm::StringRef(std::getenv(kTrustVariable)) == "1";
   /// If set, the hosts have joined as a scheduler's copies; see Copies.h.
   bool areCopies = false;
   /// Hosts of these names keep the working directories that they had.

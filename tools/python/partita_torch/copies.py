@@ -71,18 +71,30 @@ def texts_of(options: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def _join_command(same: Sequence[str], timeout: Any) -> list[str]:
-    limit = [f"--host-timeout={timeout}"] if timeout else []
-    texts = (f"--same={each}" for each in same)
-    return [driver.find_partita(), "join", *limit, *texts]
+def require_safe_network(options: Mapping[str, Any]) -> None:
+    """Raises before the export what `partita train` would raise after it."""
+    if not (options.get("hosts") or have_joined()):
+        return
+    answer = driver.ask_for_network(options, ALONE | environment())
+    if answer["refusal"]:
+        raise InputError(answer["refusal"])
+
+
+def _join_command(same: Sequence[str], options: Mapping[str, Any]) -> list[str]:
+    words = [f"--same={each}" for each in same]
+    if timeout := options.get("host_timeout"):
+        words.append(f"--host-timeout={timeout}")
+    if options.get("trust_network"):
+        words.append("--trust-network")
+    return [driver.find_partita(), "join", *words]
 
 
 def run_once(
-    words: Sequence[str], same: Sequence[str], timeout: Any
+    words: Sequence[str], same: Sequence[str], options: Mapping[str, Any]
 ) -> NoReturn:
     """Replaces this process, so that only copy 0 runs `partita-torch WORDS`."""
     command = [sys.executable, "-m", __package__, *words]
-    join = _join_command(same, timeout)
+    join = _join_command(same, options)
     os.execv(join[0], [*join, "--", *command])
 
 
@@ -97,10 +109,13 @@ class Join:
     """Is the `partita join` beside one copy of a script."""
 
     def __init__(
-        self, same: Sequence[str], timeout: Any, variables: Mapping[str, str]
+        self,
+        same: Sequence[str],
+        options: Mapping[str, Any],
+        variables: Mapping[str, str],
     ) -> None:
         self.process = subprocess.Popen(
-            _join_command(same, timeout),
+            _join_command(same, options),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             encoding="utf-8",

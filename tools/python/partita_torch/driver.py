@@ -241,7 +241,20 @@ def ask_for_gpus(
     words: Sequence[str], options: Mapping[str, Any], variables: Mapping[str, str]
 ) -> dict[str, Any]:
     """Returns the JSON of `partita train --print-gpus`."""
-    line = command_line(["train", "--print-gpus", *words], options)
+    return _foresee(["--print-gpus", *words], options, variables)
+
+
+def ask_for_network(
+    options: Mapping[str, Any], variables: Mapping[str, str]
+) -> dict[str, Any]:
+    """Returns the JSON of `partita train --print-network`."""
+    return _foresee(["--print-network"], options, variables)
+
+
+def _foresee(
+    words: Sequence[str], options: Mapping[str, Any], variables: Mapping[str, str]
+) -> dict[str, Any]:
+    line = command_line(["train", *words], options)
     output, fault = run(line, text=config_text(options), variables=variables)
     if fault:
         raise InputError(fault)

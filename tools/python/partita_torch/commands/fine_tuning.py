@@ -41,9 +41,7 @@ def run(argv: Sequence[str]) -> NoReturn:
         same = copies.texts_of(
             vars(request.own) | request.given | {"passed": ""}
         )
-        copies.run_once(
-            ["train", *argv], same, request.given.get("host_timeout")
-        )
+        copies.run_once(["train", *argv], same, request.given)
     if rank:
         copies.refuse_hosts(rank, size)
     with copies.working():
@@ -68,6 +66,7 @@ def _train(request: TrainRequest) -> NoReturn:
         request.parser.error(str(error))
     if gpus.refusal:
         raise InputError(gpus.refusal)
+    copies.require_safe_network(given | devices)
     for line in () if given.get("quiet") else gpus.describe():
         print(line)
     has_data = not (given.get("own_data") and given.get("hosts"))

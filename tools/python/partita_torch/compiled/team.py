@@ -248,7 +248,7 @@ def _connect() -> Leader | Follower:
             None
             if is_local
             else copies.Join(
-                ["partita_torch.compile"], None, {} if is_started else variables
+                ["partita_torch.compile"], {}, {} if is_started else variables
             )
         )
         if rank:

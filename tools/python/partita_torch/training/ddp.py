@@ -4,7 +4,6 @@
 
 import contextlib
 import copy
-import os
 import re
 import secrets
 import socket
@@ -77,8 +76,6 @@ def variables_of_group() -> dict[str, str]:
         "MASTER_PORT": "0",
         "TORCHELASTIC_RUN_ID": job,
         "PARTITA_COPIES": "",
-        # The group has settled who belongs, whatever the users are called.
-        "PARTITA_JOB_KEY": os.environ.get("PARTITA_JOB_KEY") or job,
     }
 
 

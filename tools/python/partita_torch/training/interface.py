@@ -8,7 +8,7 @@ from typing import Any
 
 import torch
 
-from .. import driver
+from .. import copies, driver
 from ..devices.choice import refuse_float64
 from ..devices.host import on_host
 from ..errors import InputError
@@ -174,6 +174,7 @@ def train(
 
     def work() -> dict[str, Any]:
         nonlocal optimizers, schedulers
+        copies.require_safe_network(options)
         placement.find_gpus(options)
         loaders = [dataset, eval_data]
         if team.size > 1:

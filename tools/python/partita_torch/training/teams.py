@@ -60,9 +60,7 @@ class Team:
             same.append(f"{_SAME_DATA} #{_digest_of_start(data)[:8]}")
         with Inbox.create() as inbox:
             join = copies.Join(
-                same,
-                self._options.get("host_timeout"),
-                self._variables | inbox.variables,
+                same, self._options, self._variables | inbox.variables
             )
             try:
                 if self.rank:

@@ -1,26 +1,29 @@
-//===- Peer.cpp - Messages over a socket ----------------------------------===//
+//===- Peer.cpp - Messages and streams over TLS ---------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
-#include "tools/launcher/Rendezvous/Peer.h"
+#include "tools/launcher/Sockets/Peer.h"
 #include "runtime/base/Clock.h"
 #include <algorithm>
 #include <arpa/inet.h>
+#include <cmath>
 #include <cstring>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <random>
 #include <sys/un.h>
 
-namespace partita::copies {
+namespace partita::net {
 
 constexpr int kSocketType = SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK;
 /// The other side gets this long to speak first, or to take a message.
 constexpr double kPatienceSeconds = 10;
+constexpr size_t kBytesOfPiece = 1 << 16;
+
+using Progress = Tls::Progress;
 
 static std::string withLength(const std::string &bytes) {
   uint32_t length = htonl(uint32_t(bytes.size()));
@@ -80,17 +83,27 @@ static void setOption(int socket, int level, int option, int value) {
   setsockopt(socket, level, option, &value, sizeof(value));
 }
 
-Peer::Peer(Descriptor given)
-    : socket(std::move(given)), hasFailed(socket.get() < 0) {
+Peer::Peer(Descriptor given, const Key &key, Tls::Side side)
+    : socket(std::move(given)),
+      tls(std::make_unique<Tls>(socket.get(), key, side)), hasFailed(false) {
   setOption(descriptor(), IPPROTO_TCP, TCP_NODELAY, 1);
 }
 
-Peer Peer::connect(const std::string &host, int port, double seconds) {
+Peer Peer::introduce(Descriptor socket, const Key &key) {
+  Peer peer(std::move(socket), key, Tls::Side::client);
+  peer.hasFailed =
+      peer.complete(kPatienceSeconds, [&] { return peer.tls->shakeHands(); })
+          .state != Progress::done;
+  return peer;
+}
+
+Peer Peer::connect(const std::string &host, int port, const Key &key,
+                   double seconds) {
   addrinfo wanted = {}, *found = nullptr;
   wanted.ai_family = AF_INET;
   if (getaddrinfo(host.c_str(), std::to_string(port).c_str(), &wanted,
                   &found) != 0)
-    return Peer(Descriptor());
+    return {};
   Descriptor made(::socket(AF_INET, kSocketType, 0));
   int error =
       ::connect(made.get(), found->ai_addr, found->ai_addrlen) == 0 ? 0 : errno;
@@ -98,32 +111,43 @@ Peer Peer::connect(const std::string &host, int port, double seconds) {
   socklen_t size = sizeof(error);
   if (error == EINPROGRESS && isReady(made.get(), POLLOUT, seconds))
     getsockopt(made.get(), SOL_SOCKET, SO_ERROR, &error, &size);
-  return Peer(error == 0 ? std::move(made) : Descriptor());
+  errno = error;
+  return error == 0 ? introduce(std::move(made), key) : Peer();
 }
 
+// A Unix socket needs no secret. It gets the empty key, so that there is only
+// one kind of connection.
 Peer Peer::connect(const std::string &path) {
   Descriptor made(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
   sockaddr_un address = addressOfPath(path);
-  return Peer(::connect(made.get(), generic(address), sizeof(address)) == 0
-                  ? std::move(made)
-                  : Descriptor());
+  return ::connect(made.get(), generic(address), sizeof(address)) == 0
+             ? introduce(std::move(made), Key())
+             : Peer();
 }
 
-static bool isPassing(int error) { return error == EAGAIN || error == EINTR; }
+Progress Peer::complete(double seconds,
+                        const std::function<Progress()> &operation) {
+  for (auto start = std::chrono::steady_clock::now(); !hasFailed;) {
+    Progress progress = operation();
+    hasFailed =
+        progress.state == Progress::failed || progress.state == Progress::ended;
+    if (progress.state != Progress::blocked || secondsSince(start) >= seconds)
+      return progress;
+    isReady(descriptor(), progress.event, seconds - secondsSince(start));
+  }
+  return {Progress::failed};
+}
+
+void Peer::write(std::string_view bytes, double seconds) {
+  while (!bytes.empty() && !hasFailed) {
+    Progress progress = complete(seconds, [&] { return tls->write(bytes); });
+    hasFailed = progress.state != Progress::done;
+    bytes.remove_prefix(progress.bytes);
+  }
+}
 
 void Peer::send(const Message &message) {
-  std::string bytes = withLength(encode(message));
-  auto start = std::chrono::steady_clock::now();
-  for (size_t sent = 0; sent < bytes.size() && !hasFailed;) {
-    ssize_t count = ::send(descriptor(), &bytes[sent], bytes.size() - sent,
-                           MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (count >= 0)
-      sent += size_t(count);
-    else if (isPassing(errno) && secondsSince(start) < kPatienceSeconds)
-      isReady(descriptor(), POLLOUT, 1);
-    else
-      hasFailed = true;
-  }
+  write(withLength(encode(message)), kPatienceSeconds);
 }
 
 std::optional<Message> Peer::receive(double seconds) {
@@ -136,22 +160,56 @@ std::optional<Message> Peer::receive(double seconds) {
       hasFailed = message.empty();
       return hasFailed ? std::nullopt : std::optional(message);
     }
+    hasFailed = size > kMostMessageBytes;
     char bytes[4096];
-    ssize_t count =
-        size > kMostMessageBytes
-            ? 0
-            : recv(descriptor(), bytes,
-                   std::min(sizeof(bytes), size - unread.size()), MSG_DONTWAIT);
-    if (count > 0)
-      unread.append(bytes, size_t(count));
-    else if (count == 0 || !isPassing(errno))
-      hasFailed = true;
-    else if (secondsSince(start) >= seconds)
+    Progress progress = complete(seconds - secondsSince(start), [&] {
+      return tls->read(bytes, std::min(sizeof(bytes), size - unread.size()));
+    });
+    if (progress.state != Progress::done)
       break;
-    else
-      isReady(descriptor(), POLLIN, seconds - secondsSince(start));
+    unread.append(bytes, progress.bytes);
   }
   return std::nullopt;
+}
+
+/// Repeats a read or write of a descriptor, which may be non-blocking.
+static ssize_t transfer(int descriptor, short event,
+                        const std::function<ssize_t()> &operation) {
+  for (;; isReady(descriptor, event, HUGE_VAL))
+    if (ssize_t count = operation();
+        count >= 0 || (errno != EAGAIN && errno != EINTR))
+      return count;
+}
+
+void Peer::sendStream(int from) {
+  std::vector<char> bytes(kBytesOfPiece);
+  while (!hasFailed) {
+    ssize_t count = transfer(
+        from, POLLIN, [&] { return read(from, bytes.data(), bytes.size()); });
+    if (count <= 0)
+      break;
+    write({bytes.data(), size_t(count)}, HUGE_VAL);
+  }
+  complete(HUGE_VAL, [&] { return tls->finish(); });
+}
+
+bool Peer::receiveStream(int to) {
+  std::vector<char> bytes(kBytesOfPiece);
+  while (true) {
+    Progress progress = complete(
+        HUGE_VAL, [&] { return tls->read(bytes.data(), bytes.size()); });
+    if (progress.state != Progress::done)
+      return progress.state == Progress::ended;
+    for (size_t sent = 0; sent < progress.bytes;) {
+      ssize_t count = transfer(to, POLLOUT, [&] {
+        return ::write(to, &bytes[sent], progress.bytes - sent);
+      });
+      // The reader wants no more.
+      if (count < 0)
+        return true;
+      sent += size_t(count);
+    }
+  }
 }
 
 std::optional<Message> Peer::converse(double patience, double seconds) {
@@ -192,11 +250,11 @@ static Descriptor listenAt(int family, Address address) {
              : Descriptor();
 }
 
-Gate::Gate(const std::string &address, int port)
-    : listener(listenAt(AF_INET, sockaddr_in{AF_INET,
-                                             htons(port),
-                                             {inet_addr(address.c_str())},
-                                             {}})) {}
+Gate::Gate(const std::string &address, int port, Key key)
+    : listener(listenAt(
+          AF_INET,
+          sockaddr_in{AF_INET, htons(port), {inet_addr(address.c_str())}, {}})),
+      key(std::move(key)) {}
 
 Gate::Gate(const std::string &path)
     : listener(listenAt(AF_UNIX, addressOfPath(path))) {}
@@ -212,14 +270,10 @@ std::optional<Gate::Arrival> Gate::next() {
   for (const Arrival &each : waiting)
     events.push_back({each.peer.descriptor(), POLLIN, 0});
   poll(events.data(), events.size(), /*timeout=*/20);
-  if (Peer peer(Descriptor(accept4(listener.get(), nullptr, nullptr,
-                                   SOCK_CLOEXEC | SOCK_NONBLOCK)));
-      !peer.isBroken()) {
-    Message greeting = greet ? greet() : Message();
-    if (greet)
-      peer.send(greeting);
-    waiting.push_back({std::move(peer), greeting});
-  }
+  if (int accepted = accept4(listener.get(), nullptr, nullptr,
+                             SOCK_CLOEXEC | SOCK_NONBLOCK);
+      accepted >= 0)
+    waiting.push_back({Peer(Descriptor(accepted), key, Tls::Side::server)});
   for (auto each = waiting.begin(); each != waiting.end();) {
     if (std::optional<Message> message = each->peer.receive()) {
       Arrival arrival = std::move(*each);
@@ -227,6 +281,8 @@ std::optional<Gate::Arrival> Gate::next() {
       waiting.erase(each);
       return arrival;
     }
+    if (each->peer.isRefused())
+      onRefusal(each->peer);
     bool isHopeless = each->peer.isBroken() || waiting.size() > kMostWaiting ||
                       secondsSince(each->since) > kPatienceSeconds;
     each = isHopeless ? waiting.erase(each) : std::next(each);
@@ -234,12 +290,4 @@ std::optional<Gate::Arrival> Gate::next() {
   return std::nullopt;
 }
 
-std::string randomToken() {
-  std::random_device entropy;
-  std::string token(32, '0');
-  for (char &digit : token)
-    digit = "0123456789abcdef"[entropy() % 16];
-  return token;
-}
-
-} // namespace partita::copies
+} // namespace partita::net
