@@ -58,6 +58,7 @@ def launch_from(hosts):
         f'exec ip netns exec {hosts.name(0)} {shutil.which("partita")} "$@"',
     )
     os.environ["PATH"] = f"{os.path.abspath('bin')}:{os.environ['PATH']}"
+    os.environ["PARTITA_TRUST_NETWORK"] = "1"
 
 
 def moves_a_script_through_a_kill():

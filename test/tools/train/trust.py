@@ -38,11 +38,11 @@ def accepted(hosts, *members):
     return sum(int(each.split()[-2]) for each in lines)
 
 
-def listeners(hosts, host):
+def listeners(hosts, host, apart_from=("127.0.0.1", "[::1]")):
     lines = on(hosts, host, "ss", "-Hltn").splitlines()
     places = (x.split()[3].rpartition(":") for x in lines)
     found = {address for address, _, port in places if port != "22"}
-    return found - {"127.0.0.1", "[::1]"}
+    return found - set(apart_from)
 
 
 def listeners_during(job, hosts, *members):
@@ -188,6 +188,20 @@ def listens_on_one_address():
                 found = listeners_during(job, hosts, 0, 1)
                 job.ends(0, "2 ranks as processes")
             assert found == [{f"{subnet}.1"}, {f"{subnet}.2"}], found
+
+
+def profile_listens_on_loopback():
+    command = "partita profile --links --minutes 0.1".split()
+    with Hosts() as hosts:
+        # A host's share of the cores would leave it one process.
+        hosts.share_cores(1)
+        job = runs.Job(start=lambda _, **to: hosts.start(0, command, **to))
+        seen = set()
+        while job.process.poll() is None:
+            seen |= listeners(hosts, 0, apart_from=())
+            time.sleep(0.05)
+        job.ends()
+    assert seen - {"[::1]"} == {"127.0.0.1"}, seen
 
 
 def ssh_hides_all_but_the_ranks():
