@@ -221,6 +221,30 @@ def frozen_node_ends_all():
             assert "going on without" not in said, said
 
 
+def users_with_one_key():
+    """Each copy finds its own user's leader, and else takes the other's."""
+    # The other user keeps the right to read the build.
+    other = "setpriv", "--reuid=54321", "--ambient-caps=+dac_override"
+    other += ("--inh-caps=+dac_override",)
+
+    def copy(rank, *prefix):
+        variables = variables_of_example(rank) | {"MASTER_ADDR": pods.address(0)}
+        words = *prefix, "partita", "join", "--same=x", "--", "sh", "-c"
+        return pods.enter(rank, [*words, "exit $(($(id -u) > 0))"], variables)
+
+    with Pods() as pods:
+        jobs = [copy(0)]
+        while not pods.ports(0):
+            time.sleep(0.02)
+        jobs.append(copy(0, *other))
+        while len(pods.ports(0)) < 2:
+            assert jobs[0].poll() is None
+            time.sleep(0.02)
+        jobs += [copy(1, *other), copy(1)]
+        assert [job.wait() for job in jobs] == [0, 1, 1, 0]
+        assert [job.wait() for job in [copy(0), copy(1, *other)]] == [0, 0]
+
+
 def leftovers_take_no_place():
     """Each copy of the last attempt is still waiting when the next begins."""
     flags = "--steps", 2, "--host-timeout", 120
@@ -260,6 +284,7 @@ def pytorchjob_without_tmp():
         variables = dict(RANK=rank, PET_NODE_RANK=rank, WORLD_SIZE=8, PET_NNODES=2)
         variables |= dict(PET_NPROC_PER_NODE=4, TMPDIR=Path.cwd() / "volume")
         variables |= dict(MASTER_ADDR=pods.address(0), MASTER_PORT=23456)
+        variables |= dict(PARTITA_JOB_KEY="the secret of the pods")
         words = "sh", "-c", script, "sh", *command
         return pods.enter(rank, words, variables, **streams)
 

@@ -12,6 +12,7 @@
 #include "runtime/base/HostShare.h"
 #include "tools/launcher/Hosts/Connection.h"
 #include "tools/launcher/Rendezvous/JobKey.h"
+#include "tools/launcher/Run/DirectoryIdentity.h"
 #include "tools/launcher/Sockets/Routes.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -40,6 +41,7 @@ const Message kWelcome = {"welcome"};
 enum Hello : uint8_t {
   rank,
   size,
+  user,
   host,
   address,
   allotment,
@@ -148,7 +150,7 @@ struct Visitor {
     constexpr double kSecondsToAnswer = 5;
     const Launch &launch = request.launch;
     leader.send({std::to_string(launch.rank), std::to_string(launch.size),
-                 hostName(), leader.ownAddress(), own.str(),
+                 launch::userName(), hostName(), leader.ownAddress(), own.str(),
                  encode(request.options),
                  std::to_string(secondsSince(request.started))});
     return leader.receive(kSecondsToAnswer) == kWelcome;
@@ -193,6 +195,12 @@ void admit(Gate::Arrival arrival, const Request &request, Followers &joined) {
   double seconds = 0;
   if (!llvm::to_integer(hello[rank], number) || number < 0 ||
       !llvm::to_float(hello[age], seconds) || !(seconds >= 0 && seconds < 1e9))
+    return;
+  // A user's name may differ between nodes, but two users may also have copied
+  // one key. So a copy first gets the time to find a leader of its own user.
+  if (hello[user] != launch::userName() &&
+      (number == 0 ||
+       seconds < std::min(kSecondsOfSilentWait, request.timeout)))
     return;
   arrival.peer.send(kWelcome);
   Clock::time_point now = Clock::now();
