@@ -8,7 +8,7 @@
 #
 #===----------------------------------------------------------------------===#
 
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(Partita VERSION 0.5.0 LANGUAGES C CXX)
 
 list(APPEND CMAKE_MODULE_PATH "${CMAKE_CURRENT_SOURCE_DIR}/cmake")
@@ -22,9 +22,9 @@ option(PARTITA_REQUIRE_TESTS "Fail if GoogleTest is missing" OFF)
 # warn of more.
 set(testedCompiler OFF)
 if((CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND
-    CMAKE_CXX_COMPILER_VERSION MATCHES "^12\\.2") OR
+    CMAKE_CXX_COMPILER_VERSION MATCHES "^16\\.") OR
    (CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND
-    CMAKE_CXX_COMPILER_VERSION MATCHES "^19\\."))
+    CMAKE_CXX_COMPILER_VERSION MATCHES "^22\\."))
   set(testedCompiler ON)
 endif()
 option(PARTITA_WERROR "Treat compiler warnings as errors" ${testedCompiler})

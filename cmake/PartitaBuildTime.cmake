@@ -12,7 +12,7 @@
 partita_optimize(-O2 PartitaSolver PartitaCost PartitaCalibration
   PartitaSimulator PartitaPlanCost PartitaPipelineOrders PartitaCheck)
 partita_optimize(-O3 PartitaDist)
-# GCC 12 crashes at -O2 on a header that was precompiled at -O1.
+# The precompiled header has another level, -O1.
 foreach(name IN ITEMS PartitaCost PartitaCalibration PartitaSimulator
     PartitaDist PartitaPipelineOrders PartitaPlanCost PartitaSolver)
   if(TARGET ${name})
@@ -46,8 +46,9 @@ function(partita_unity_build name)
 endfunction()
 
 # partita_unity_build_kernels(NAME): joins the .cu files of runtime/kernels/cuda
-# in a target, which CMake can do only from 3.31 on. nvcc and the emulation get
-# the same units, so that the tests see names resolved as a GPU does.
+# in a target. CMake's own unity build would skip those with options of their
+# own. nvcc and the emulation get the same units, so that the tests see names
+# resolved as a GPU does.
 function(partita_unity_build_kernels name)
   if(NOT PARTITA_UNITY OR NOT TARGET ${name})
     return()

@@ -16,19 +16,15 @@ if(NOT PARTITA_CUDA OR PARTITA_SANITIZE)
   return()
 endif()
 
-# Often not in the path.
-if(NOT CMAKE_CUDA_COMPILER AND NOT DEFINED ENV{CUDACXX})
-  find_program(PARTITA_NVCC nvcc
-    PATHS "$ENV{CUDA_HOME}/bin" "$ENV{CUDA_PATH}/bin" /usr/local/cuda/bin)
-  if(PARTITA_NVCC)
-    set(ENV{CUDACXX} "${PARTITA_NVCC}")
-  endif()
-endif()
-include(CheckLanguage)
-check_language(CUDA)
+include(PartitaCudaHost)
+partita_find_cuda_compilers()
 if(NOT CMAKE_CUDA_COMPILER)
   message(STATUS "nvcc not found: no programs for GPUs; install CUDA 12.4 or "
     "newer, or set CUDACXX to its nvcc")
+  return()
+elseif(NOT CMAKE_CUDA_HOST_COMPILER)
+  message(STATUS "${CMAKE_CUDA_COMPILER} takes none of the C++ compilers: no "
+    "programs for GPUs; install an older g++, or name one in CUDAHOSTCXX")
   return()
 endif()
 
@@ -55,10 +51,8 @@ endif()
 if(PARTITA_CCACHE AND NOT CMAKE_CUDA_COMPILER_LAUNCHER)
   set(CMAKE_CUDA_COMPILER_LAUNCHER "${CMAKE_CXX_COMPILER_LAUNCHER}")
 endif()
-enable_language(CUDA)
-# CMake 3.25 writes -isystem=PATH, whose path ccache does not make relative.
-set(CMAKE_INCLUDE_SYSTEM_FLAG_CUDA "-isystem ")
-set(CMAKE_CUDA_STANDARD 17)
+partita_enable_cuda()
+set(CMAKE_CUDA_STANDARD 20)
 set(CMAKE_CUDA_STANDARD_REQUIRED ON)
 find_package(CUDAToolkit 12.4)
 if(NOT CUDAToolkit_FOUND)
@@ -74,7 +68,7 @@ function(partita_find_cuda_library name header major minor versionHeader)
   find_path(PARTITA_${name}_INCLUDE_DIR ${header}
     HINTS ${CUDAToolkit_INCLUDE_DIRS})
   find_library(PARTITA_${name}_LIBRARY ${library}
-    HINTS "${CUDAToolkit_LIBRARY_DIR}")
+    HINTS "${CUDAToolkit_LIBRARY_DIR}" ${CMAKE_CUDA_HOST_IMPLICIT_LINK_DIRECTORIES})
   set(PARTITA_${name}_FOUND OFF PARENT_SCOPE)
   set(folder "${PARTITA_${name}_INCLUDE_DIR}")
   if(NOT folder OR NOT PARTITA_${name}_LIBRARY)

@@ -62,7 +62,7 @@ it on several CPUs or GPUs.")
 set(CPACK_PACKAGE_DIRECTORY "${PROJECT_BINARY_DIR}")
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
-set(CPACK_DEBIAN_PACKAGE_SUGGESTS "cmake (>= 3.25), python3")
+set(CPACK_DEBIAN_PACKAGE_SUGGESTS "cmake (>= 4.4), python3")
 # dpkg finds what the tools load. What they compile and link programs with is
 # listed here; the link files name the OpenMP library of this very compiler.
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)

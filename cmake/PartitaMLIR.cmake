@@ -71,8 +71,9 @@ if(NOT LLVM_ENABLE_EH)
   target_compile_options(PartitaCompilerFlags INTERFACE
     $<$<AND:$<COMPILE_LANGUAGE:CXX>,$<NOT:${throws}>>:-fno-exceptions>)
 endif()
-# GCC 12 reports false positives inside inlined LLVM containers.
+# GCC reports false positives inside inlined LLVM containers, and takes a
+# reference that an MLIR handle returns for one into the handle.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   target_compile_options(PartitaCompilerFlags INTERFACE
-    $<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized>)
+    -Wno-maybe-uninitialized -Wno-array-bounds -Wno-dangling-reference)
 endif()

@@ -7,9 +7,19 @@
 #
 #===----------------------------------------------------------------------===#
 
-set(CMAKE_CXX_STANDARD 17)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND
+   CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16)
+  message(FATAL_ERROR
+    "${CMAKE_CXX_COMPILER}: found GCC ${CMAKE_CXX_COMPILER_VERSION}, expected 16 "
+    "or newer; name one in CXX, or run tools/quickstart, which installs one")
+endif()
+
+# What nvcc reads stays within C++20, the newest standard that it has: .cu
+# files, the headers that they include, and emitted programs.
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/lib")

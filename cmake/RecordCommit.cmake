@@ -10,7 +10,7 @@
 #
 #===----------------------------------------------------------------------===#
 
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 get_filename_component(root "${CMAKE_CURRENT_LIST_DIR}" DIRECTORY)
 # git archive fills this in.
 set(commit "$Format:%H$")

@@ -10,7 +10,7 @@
 #
 #===----------------------------------------------------------------------===#
 
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
   project(PartitaRuntime VERSION 0.5.0 LANGUAGES C CXX)
   set(PARTITA_SANITIZE "" CACHE STRING
@@ -46,7 +46,7 @@ endif()
 
 # The public headers, and this folder for the runtime's own.
 add_library(PartitaRuntimeHeaders INTERFACE)
-target_compile_features(PartitaRuntimeHeaders INTERFACE cxx_std_17)
+target_compile_features(PartitaRuntimeHeaders INTERFACE cxx_std_20)
 target_include_directories(PartitaRuntimeHeaders INTERFACE
   "$<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>"
   "$<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>")
@@ -94,13 +94,15 @@ set(packageDir "${CMAKE_INSTALL_LIBDIR}/cmake/PartitaRuntime")
 configure_package_config_file(PartitaRuntimeConfig.cmake.in
   "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaRuntimeConfig.cmake"
   INSTALL_DESTINATION "${packageDir}")
-configure_file(kernels/cpu/PartitaCpuLevel.cmake
-  "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaCpuLevel.cmake" COPYONLY)
+set(modules kernels/cpu/PartitaCpuLevel.cmake ../cmake/PartitaCudaHost.cmake)
+foreach(module IN LISTS modules)
+  configure_file(${module} "${PROJECT_BINARY_DIR}/PartitaRuntime/" COPYONLY)
+endforeach()
 install(TARGETS PartitaRuntimeHeaders
   EXPORT PartitaRuntimeTargets)
 install(EXPORT PartitaRuntimeTargets DESTINATION "${packageDir}")
 install(DIRECTORY include/ DESTINATION "${CMAKE_INSTALL_INCLUDEDIR}")
 install(FILES "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaRuntimeConfig.cmake"
-  kernels/cpu/PartitaCpuLevel.cmake DESTINATION "${packageDir}")
+  ${modules} DESTINATION "${packageDir}")
 export(EXPORT PartitaRuntimeTargets
   FILE "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaRuntimeTargets.cmake")

@@ -128,6 +128,7 @@ nvcc = shutil.which("nvcc") or shutil.which("nvcc", path="/usr/local/cuda/bin")
 if nvcc:
     config.available_features.add("cuda")
     config.substitutions.append(("%nvcc", nvcc))
+    config.environment["NVCC_CCBIN"] = config.partita_nvcc_host
 if lit.util.pythonize_bool(config.partita_all_architectures):
     config.available_features.add("all-architectures")
 if lit.util.pythonize_bool(config.partita_assertions):

@@ -101,6 +101,19 @@ has_gpu() {
   [[ $(nvidia-smi --list-gpus 2>/dev/null) == GPU* ]]
 }
 
+# has_compilers: true if the C++ compiler and CMake are new enough. Debian's
+# own are not; says so otherwise.
+has_compilers() {
+  local gcc cmake
+  gcc=$("${CXX:-c++}" -dumpversion 2>/dev/null) || true
+  cmake=$(cmake --version 2>/dev/null | grep -oP 'version \K[\d.]+') || true
+  printf '%s\n' 16 "$gcc" | sort --version-sort --check=quiet &&
+    printf '%s\n' 4.4 "$cmake" | sort --version-sort --check=quiet && return
+  say "found the C++ compiler ${gcc:-(none)} and CMake ${cmake:-(none)}," \
+    "expected GCC 16 and CMake 4.4, or newer"
+  return 1
+}
+
 # provide_tools HOW GROUP...: provides the groups of tools/packages.txt. HOW is
 # "conda" for the pinned toolchain, "no" for what is there, and "yes" for apt's
 # packages where they serve. A build stays with the toolchain once it has it.
@@ -109,7 +122,8 @@ provide_tools() {
   shift
   if grep -qs '^PARTITA_TOOLCHAIN:' "$cache"; then
     how=conda
-  elif [ "$how" = no ] || { [ "$how" = yes ] && install_packages "$@"; }; then
+  elif [ "$how" = no ] ||
+    { [ "$how" = yes ] && has_compilers && install_packages "$@"; }; then
     return 0
   else
     rm -rf "$cache" "$root/build/release/CMakeFiles"

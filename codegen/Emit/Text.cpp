@@ -52,7 +52,7 @@ constexpr const char *kReserved[] = {
     "accumulate", "refresh",   "s",          "data_t",       "program",
     "stream",     "layer",     "storeOf",    "accumulating", "staged",
     "upload",     "download",  "copyEvents", "makeEvents",   "throughDevice",
-    "kHostArena"};
+    "kHostArena", "consteval", "constinit"};
 
 bool isKept(char c) { return isAlnum(c); }
 

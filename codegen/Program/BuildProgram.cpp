@@ -157,14 +157,14 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
     Expected<std::string> nvcc = findNvcc(options.cudaCompiler, *runtime);
     if (!nvcc)
       return nvcc.takeError();
-    Expected<std::string> host =
-        findCompiler(options.compiler, kHostCompiler, *compiler, {},
-                     "no C++ compiler found for nvcc; install g++");
+    Expected<std::string> host = findCompiler(
+        options.compiler, kHostCompiler, runtime->tools.lookup("nvcc-host"),
+        {*compiler}, "no C++ compiler found for nvcc; install g++");
     if (!host)
       return host.takeError();
     // The level of the host code, which only launches kernels and is long;
     // device code is always optimised.
-    compile = {*nvcc, "-std=c++17", "-O0", "-ccbin", *host};
+    compile = {*nvcc, "-std=c++20", "-O0", "-ccbin", *host};
     for (StringRef arch : options.archs) {
       StringRef number = arch;
       number.consume_front("sm_");
@@ -182,7 +182,7 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
       compile.push_back(flag);
     }
   } else {
-    compile = {*compiler, "-std=c++17", "-march=" + options.cpuArch};
+    compile = {*compiler, "-std=c++20", "-march=" + options.cpuArch};
     append_range(compile, cpuFlags());
 #ifdef __x86_64__
     compile.emplace_back(kWideVectorsFlag);

@@ -33,9 +33,9 @@ std::string cmakeFile(StringRef name, const EmitOptions &options) {
       "#   cmake -S . -B build -DPARTITA_RUNTIME=FOLDER && cmake --build "
       "build\n"
       "# FOLDER is where the runtime of Partita was installed or built.\n\n"
-      "cmake_minimum_required(VERSION 3.25)\n"
-      "project(train LANGUAGES C CXX";
-  text += isCuda ? " CUDA)\n" : ")\n";
+      "cmake_minimum_required(VERSION 4.4)\n"
+      "project(train LANGUAGES C CXX)\n"
+      "set(CMAKE_CXX_SCAN_FOR_MODULES OFF)\n";
   if (!isCuda)
     text += "\nset(PARTITA_CPU_ARCH \"" + options.cpuArch +
             "\" CACHE STRING \"Processor to compile for (-march)\")";
@@ -44,7 +44,9 @@ set(PARTITA_RUNTIME "" CACHE PATH "Where the runtime is installed or built")
 if(PARTITA_RUNTIME)
   list(PREPEND CMAKE_PREFIX_PATH "${PARTITA_RUNTIME}")
 endif()
-find_package(PartitaRuntime CONFIG REQUIRED)
+find_package(PartitaRuntime CONFIG REQUIRED)";
+  text += isCuda ? " COMPONENTS CUDA)" : ")";
+  text += R"(
 
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release)
@@ -56,8 +58,8 @@ endif()
   text += isCuda
               ? ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCuda)\n"
               : ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCpu)\n";
-  text += "target_compile_features(train PRIVATE cxx_std_17)\n";
   if (isCuda) {
+    text += "target_compile_features(train PRIVATE cuda_std_20)\n";
     text += "set_target_properties(train PROPERTIES CUDA_ARCHITECTURES \"";
     for (auto [i, arch] : enumerate(options.archs)) {
       StringRef number = arch;

@@ -25,8 +25,8 @@ struct LinkFile {
   std::string path;
   /// These are arguments for the compiler and the linker.
   std::vector<std::string> compile, link;
-  /// The "cxx", "nvcc" and "mpirun" that go with the runtime may be missing on
-  /// this host.
+  /// The "cxx", "nvcc", "nvcc-host" and "mpirun" that go with the runtime may
+  /// be missing on this host.
   llvm::StringMap<std::string> tools;
   /// This is the oldest GPU that the runtime has code for, or 0 if unknown.
   int lowestArch = 0;

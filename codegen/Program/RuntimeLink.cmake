@@ -12,7 +12,7 @@
 #   library FILE      of the runtime, relative to the file
 #   link ARGUMENT     any other argument of the linker
 #   lowest-arch N     the oldest GPU that the runtime has code for
-#   tool NAME FILE    the cxx, nvcc or mpirun that goes with the runtime
+#   tool NAME FILE    the runtime's cxx, nvcc, nvcc-host or mpirun
 #
 # The wheel's files have two more kinds of line:
 #
@@ -104,7 +104,8 @@ function(partita_write_link_file target)
   endif()
   string(APPEND text "tool cxx ${CMAKE_CXX_COMPILER}\n")
   if(target MATCHES "Cuda$" AND CMAKE_CUDA_COMPILER)
-    string(APPEND text "tool nvcc ${CMAKE_CUDA_COMPILER}\n")
+    string(APPEND text "tool nvcc ${CMAKE_CUDA_COMPILER}\n"
+      "tool nvcc-host ${CMAKE_CUDA_HOST_COMPILER}\n")
   endif()
   if(MPI_CXX_FOUND AND MPIEXEC_EXECUTABLE)
     get_filename_component(folder "${MPIEXEC_EXECUTABLE}" DIRECTORY)

@@ -13,6 +13,7 @@
 #include "passes/Offload/Staging.h"
 #include "llvm/Support/MathExtras.h"
 #include <map>
+#include <ranges>
 
 using namespace mlir;
 
@@ -46,8 +47,7 @@ std::vector<Segment *> inOrderOfLeaving(MutableArrayRef<Segment> segments) {
       ordered[{isTiny, kind, isHuge, llvm::reverseBits(uint32_t(i))}] = segment;
     }
   }
-  auto values = llvm::make_second_range(ordered);
-  return {values.begin(), values.end()};
+  return std::ranges::to<std::vector>(std::views::values(ordered));
 }
 
 /// Moves segments to the host until the arena fits, or none is left. The

@@ -16,6 +16,7 @@
 #include "llvm/ADT/SetVector.h"
 #include "llvm/ADT/StringExtras.h"
 #include <map>
+#include <ranges>
 
 using namespace mlir;
 
@@ -155,8 +156,7 @@ std::vector<LayerBlock> NamedBlocks::nodeBlocks(StringRef pattern) const {
     block.layers.push_back(layers[i].op);
     block.keepsOutputs = false;
   }
-  auto blocks = llvm::make_second_range(found);
-  return {blocks.begin(), blocks.end()};
+  return std::ranges::to<std::vector>(std::views::values(found));
 }
 
 std::vector<LayerBlock> NamedBlocks::find(StringRef pattern) const {

@@ -26,7 +26,7 @@ def kernels_of(nvcc: str, runtime: Path, source: str) -> list[str]:
         flags = (
             f"-I{runtime}",
             f"-I{runtime}/include",
-            "-std=c++17",
+            "-std=c++20",
             "-arch=sm_80",
         )
         path = runtime / f"kernels/cuda/{source}.cu"

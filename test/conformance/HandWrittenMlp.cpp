@@ -220,7 +220,7 @@ private:
   /// SGD with momentum 0.9.
   void update(std::int64_t first, std::int64_t count) {
     float lr = rank.lr;
-    compute.run("update", [=] {
+    compute.run("update", [=, this] {
       for (std::int64_t i = first; i < first + count; ++i) {
         moments[i] = 0.9f * moments[i] + gradients[i];
         w1[i] -= lr * moments[i]; // parameters lie in bucket order

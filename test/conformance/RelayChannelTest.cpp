@@ -37,7 +37,7 @@ public:
         router.serve();
     });
     for (int site = 0; site < numSites; ++site)
-      routers.emplace_back([=] {
+      routers.emplace_back([=, this] {
         for (; !isOver; ++numRouters) {
           Router router(listenAt(socketOf(site)),
                         FrameStream(connectTo(socketOf(-1))));

@@ -56,7 +56,7 @@ add_library(PartitaEmulation STATIC
   library/Streams.cpp
   library/Threads.cpp
   library/Transfers.cpp)
-target_compile_features(PartitaEmulation PUBLIC cxx_std_17)
+target_compile_features(PartitaEmulation PUBLIC cxx_std_20)
 # As the headers of CUDA.
 target_include_directories(PartitaEmulation SYSTEM PUBLIC include)
 target_link_libraries(PartitaEmulation PUBLIC Threads::Threads)

@@ -8,7 +8,7 @@
 #
 #===----------------------------------------------------------------------===#
 
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(PartitaFuzz LANGUAGES C CXX)
 
 get_filename_component(root ../.. ABSOLUTE)

@@ -23,7 +23,7 @@ STANDARD_HEADERS = (
 KEPT_SECONDS = 14 * 86400
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 # Clang compiles twice as fast as GCC.
-CLANG = shutil.which("clang++-19")
+CLANG = shutil.which("clang++-22")
 
 
 def run(command, limit=300, env=None, **options):
@@ -97,7 +97,7 @@ class Toolchain:
                 flags.append(text)
             elif kind in ("library", "link"):
                 self.link.append(path if kind == "library" else text)
-        compiler = [CLANG or "g++", "-std=c++17", "-O0", "-w", "-fopenmp-simd"]
+        compiler = [CLANG or "g++", "-std=c++20", "-O0", "-w", "-fopenmp-simd"]
         if CLANG:
             flags += ["-Xclang", "-fno-pch-timestamp"]
             flags += ["-fpch-instantiate-templates"]

@@ -48,8 +48,8 @@ inline std::int64_t readNumber(const Json &value, const std::string &what,
   return value.integer;
 }
 
-inline const std::string &readText(const Json &value, const std::string &what) {
-  return require(value, Json::Kind::string, what).string;
+inline const std::string &readText(const Json &value, std::string_view what) {
+  return require(value, Json::Kind::string, std::string(what)).string;
 }
 
 /// Pairs and more of integers: [[first, last], ...].

@@ -15,7 +15,8 @@ if(NOT CMAKE_CXX_COMPILER)
   set(CMAKE_C_COMPILER "${PARTITA_TOOLCHAIN}/bin/x86_64-conda-linux-gnu-gcc")
   set(CMAKE_CXX_COMPILER "${PARTITA_TOOLCHAIN}/bin/x86_64-conda-linux-gnu-g++")
 endif()
-set(CMAKE_CUDA_HOST_COMPILER "${CMAKE_CXX_COMPILER}")
+set(CMAKE_CUDA_HOST_COMPILER
+  "${PARTITA_TOOLCHAIN}/nvcc-host/bin/x86_64-conda-linux-gnu-g++")
 
 # The system's headers and libraries belong to another C library.
 set(CMAKE_IGNORE_PREFIX_PATH / /usr /usr/local)

@@ -117,9 +117,11 @@ def compilers() -> Path:
 
     def fill(prefix: Path) -> None:
         install_conda(HERE / "conda.txt", prefix)
+        install_conda(HERE / "conda-nvcc.txt", prefix / "nvcc-host")
         pip_install(prefix, "--requirement", HERE / "pypi.txt")
 
-    return cached("toolchain", [HERE / "conda.txt", HERE / "pypi.txt"], fill)
+    pins = ("conda.txt", "conda-nvcc.txt", "pypi.txt")
+    return cached("toolchain", [HERE / name for name in pins], fill)
 
 
 def cuda_wheels() -> Path:

@@ -204,7 +204,7 @@ private:
   /// A reader that stores a positive number with a unit in `field`.
   std::function<void(Node *)> into(double &field, Unit unit,
                                    StringRef example) {
-    return [=, &field](Node *node) {
+    return [=, this, &field](Node *node) {
       std::string given = numberTextOf(node), hint;
       field = parseQuantity(given, unit, hint).value_or(0);
       if (field == 0)

@@ -15,21 +15,21 @@
 #include <algorithm>
 #include <cmath>
 #include <map>
+#include <ranges>
 
 namespace partita::cost {
 
 /// The runtime's own calls are left out, as in the tables of programs.
 static bool isCall(const SimSpan &span) {
   return span.isTransfer || (span.lane == SimSpan::Lane::comm &&
-                             span.bytes > 0 && span.layer.rfind('(', 0) != 0);
+                             span.bytes > 0 && !span.layer.starts_with('('));
 }
 
 std::vector<size_t> leadingClassesOf(const std::vector<SimClass> &classes) {
   std::map<int64_t, size_t> first;
   for (auto [c, each] : llvm::enumerate(classes))
     first.try_emplace(each.pipeRank, c);
-  auto leaders = llvm::make_second_range(first);
-  return {leaders.begin(), leaders.end()};
+  return std::ranges::to<std::vector>(std::views::values(first));
 }
 
 double Simulation::totalSeconds() const {

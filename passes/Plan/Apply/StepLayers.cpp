@@ -283,8 +283,8 @@ void StepLayers::placeBackward() {
     SmallVector<nn::VariableOp> reached;
     for (Operation *user : op->getUsers()) {
       floor = std::max(floor, floors.lookup(user));
-      reached.push_back(nn::isUpdate(user) ? symbols.lookup<nn::VariableOp>(
-                                                 nn::updatedVariable(user))
+      reached.push_back(nn::isUpdate(user)    ? symbols.lookup<nn::VariableOp>(
+                                                    nn::updatedVariable(user))
                         : passesTermsOn(user) ? targets.lookup(user)
                                               : nullptr);
     }

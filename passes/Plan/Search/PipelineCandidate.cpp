@@ -13,6 +13,7 @@
 
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Plan/Search/PipelinePlanner.h"
+#include <ranges>
 
 namespace partita::planner {
 
@@ -42,8 +43,7 @@ static std::vector<GroupLoad> groupsOf(const Candidate &candidate,
       group.persistent = std::max(group.persistent, rank.persistent);
       group.idle += (rank.idle - group.idle) / double(group.ranks);
     }
-  auto list = llvm::make_second_range(groups);
-  return {list.begin(), list.end()};
+  return std::ranges::to<std::vector>(std::views::values(groups));
 }
 
 Candidate PipelinePlanner::describe(const Proposal &proposal) const {

@@ -159,7 +159,7 @@ std::byte *HostComm::staging(std::size_t bytes) {
     settle();
     // Freed first: pinned memory is scarce.
     pinned.reset();
-    pinned.emplace(bytes);
+    pinned = std::make_unique<PinnedMemory>(bytes);
     pinnedBytes = bytes;
   }
   return pinned->data();

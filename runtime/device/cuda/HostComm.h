@@ -24,7 +24,7 @@
 #include "device/cuda/PinnedMemory.h"
 #include "device/stream/WorkQueue.h"
 
-#include <optional>
+#include <memory>
 
 namespace partita {
 
@@ -61,7 +61,7 @@ protected:
 
 private:
   CudaDevice &gpu;
-  std::optional<PinnedMemory> pinned;
+  std::unique_ptr<PinnedMemory> pinned;
   std::size_t pinnedBytes = 0;
   WorkQueue queue;
 };

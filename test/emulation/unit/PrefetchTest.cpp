@@ -57,7 +57,7 @@ protected:
   Failure failure;
   std::unique_ptr<Device> device = makeCudaDevice(0, {}, failure);
   std::unique_ptr<Stream> compute = device->makeCompute();
-  Memory input{*device, kBatch *kWidth * sizeof(float)};
+  Memory input{*device, kBatch * kWidth * sizeof(float)};
   std::unique_ptr<Prefetch> prefetch =
       device->makePrefetch({{input.data(), input.size()}});
 };

@@ -135,7 +135,7 @@ def real_nvcc_on(header=""):
 
 def older_compiler_is_found():
     install(cudnn=28)
-    real = shutil.which("g++")
+    real = os.environ["NVCC_CCBIN"]
     too_new = f'exec {real} -U__GNUC__ -D__GNUC__=99 "$@"'
     for name in "g++", "g++-30":
         runs.write_script(f"bin/{name}", too_new)

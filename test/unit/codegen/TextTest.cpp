@@ -65,6 +65,7 @@ TEST(Text, NamesAreDistinctAndNoKeywords) {
   EXPECT_EQ(names.make("a_b"), "aB_2");
   EXPECT_EQ(names.make("a--b"), "aB_3");
   EXPECT_EQ(names.make("class"), "class_2");
+  EXPECT_EQ(names.make("consteval"), "consteval_2");
   EXPECT_EQ(names.make("rank"), "rank_2");
   EXPECT_EQ(names.make("fc1", "Out", "v"), "fc1");
   EXPECT_EQ(names.make("fc1", "Out", "v"), "fc1Out");

@@ -13,7 +13,7 @@ list(FILTER kernels EXCLUDE REGEX
 add_library(PartitaHopperKernels STATIC EXCLUDE_FROM_ALL ${kernels})
 add_library(PartitaRecorder STATIC EXCLUDE_FROM_ALL Recorder.cpp)
 set_target_properties(PartitaHopperKernels PROPERTIES
-  CUDA_ARCHITECTURES 90-real CUDA_STANDARD 17 EXPORT_COMPILE_COMMANDS OFF)
+  CUDA_ARCHITECTURES 90-real CUDA_STANDARD 20 EXPORT_COMPILE_COMMANDS OFF)
 foreach(name IN ITEMS PartitaHopperKernels PartitaRecorder)
   target_link_libraries(${name} PRIVATE PartitaDeviceCuda PartitaKernelSizes)
   target_include_directories(${name} SYSTEM PRIVATE

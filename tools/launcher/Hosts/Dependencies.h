@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_LAUNCHER_HOSTS_DEPENDENCIES_H
 
 #include "tools/launcher/Jobs/OpenMpi.h"
+#include <cstdint>
 #include <map>
 
 namespace partita::launch {

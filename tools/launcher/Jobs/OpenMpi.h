@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_LAUNCHER_JOBS_OPENMPI_H
 
 #include "tools/launcher/Jobs/Process.h"
+#include <cstdint>
 
 namespace partita::launch {
 

@@ -15,6 +15,7 @@
 #define PARTITA_TOOLS_LAUNCHER_SOCKETS_TLS_H
 
 #include <array>
+#include <cstdint>
 #include <string>
 
 struct ssl_st;
