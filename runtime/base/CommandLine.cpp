@@ -65,7 +65,7 @@ std::string asPhrase(const std::string &text) {
 }
 
 bool needsValue(const CommandLine::Option &option) {
-  return !option.value.empty() && option.value.rfind("[=", 0) != 0;
+  return !option.value.empty() && !option.value.starts_with("[=");
 }
 
 std::string optionRow(const CommandLine::Option &option,
@@ -462,7 +462,7 @@ std::string CommandLine::helpOn(const std::string &topic) const {
   const std::string start = wanted.substr(0, wanted.size() - 1);
   const std::function<bool(const Section &)> tests[] = {
       [&](const Section &each) {
-        return asPhrase(each.heading).rfind(wanted, 0) == 0;
+        return asPhrase(each.heading).starts_with(wanted);
       },
       [&](const Section &each) {
         return std::any_of(

@@ -28,7 +28,7 @@ static std::string productName() {
     if (colon == std::string::npos)
       continue;
     for (const char *key : {"model name", "Hardware", "cpu model"})
-      if (line.rfind(key, 0) == 0) {
+      if (line.starts_with(key)) {
         std::size_t start = line.find_first_not_of(' ', colon + 1);
         if (start != std::string::npos)
           return line.substr(start);

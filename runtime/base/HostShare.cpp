@@ -57,7 +57,7 @@ std::optional<std::int64_t> partita::kernelBytes(const char *path,
                                                  std::string_view key) {
   std::ifstream lines(path);
   for (std::string line; std::getline(lines, line);)
-    if (line.rfind(key, 0) == 0)
+    if (line.starts_with(key))
       return std::strtoll(&line[key.size()], nullptr, 10) * 1024;
   return std::nullopt;
 }
@@ -96,7 +96,7 @@ static std::vector<ControlGroup> groupsOf(const std::string &controller,
   std::ifstream lines(root + "/proc/self/cgroup");
   // "0::/PATH" in version 2, "ID:CONTROLLER,...:/PATH" in version 1.
   for (std::string line; std::getline(lines, line);) {
-    bool isUnified = line.rfind("0::", 0) == 0;
+    bool isUnified = line.starts_with("0::");
     std::string head = line.substr(0, line.find('/')),
                 name = line.substr(head.size());
     std::replace(head.begin(), head.end(), ',', ':');

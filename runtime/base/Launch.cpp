@@ -101,7 +101,7 @@ static bool areOnOneHost(const std::string &address, int size) {
   if (std::optional<int> local = numberIn("LOCAL_WORLD_SIZE"))
     return local == size;
   // Some operators of Kubernetes give just the first pod this address.
-  return (address == "localhost" || address.rfind("127.", 0) == 0) &&
+  return (address == "localhost" || address.starts_with("127.")) &&
          !std::getenv("KUBERNETES_SERVICE_HOST");
 }
 
@@ -221,7 +221,7 @@ void partita::forgetScheduler() {
   std::vector<std::string> names;
   for (char **each = environ; *each; ++each) {
     std::string_view entry = *each;
-    auto begins = [&](const char *with) { return entry.rfind(with, 0) == 0; };
+    auto begins = [&](const char *with) { return entry.starts_with(with); };
     if (std::any_of(std::begin(kBeginnings), std::end(kBeginnings), begins) &&
         std::none_of(std::begin(kKept), std::end(kKept), begins))
       names.emplace_back(entry.substr(0, entry.find('=')));

@@ -106,6 +106,6 @@ bool partita::isAveraged(const Variable &variable) {
   const Tensor &tensor = variable.tensor;
   bool isLossScaling = variable.role == Role::optimizer &&
                        tensor.dims.empty() &&
-                       tensor.name.rfind("loss_scale", 0) == 0;
+                       tensor.name.starts_with("loss_scale");
   return tensor.type == DType::f32 && isChanging(variable) && !isLossScaling;
 }

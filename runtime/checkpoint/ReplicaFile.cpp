@@ -43,7 +43,7 @@ static bool mixesAlike(const std::string &stored, const std::string &own) {
   auto replicasOf = [](const std::string &plan) {
     return plan.substr(plan.rfind('/') + 1);
   };
-  return stored.rfind(kMixingPrefix, 0) == 0
+  return stored.starts_with(kMixingPrefix)
              ? stored == own
              : replicasOf(stored) == replicasOf(own);
 }

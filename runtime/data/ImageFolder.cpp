@@ -66,11 +66,9 @@ static std::string subsetFolderOf(const std::string &path, bool isHeldOut,
   }
   if (subsets.empty())
     return path;
-  others.erase(std::remove_if(others.begin(), others.end(),
-                              [&](const std::string &folder) {
-                                return !holdsImages(joinPath(path, folder));
-                              }),
-               others.end());
+  std::erase_if(others, [&](const std::string &folder) {
+    return !holdsImages(joinPath(path, folder));
+  });
   if (!others.empty() && !shareClasses(path, named)) {
     for (const std::string &folder : named)
       if (!trustsClasses && holdsOnlyClasses(joinPath(path, folder)))

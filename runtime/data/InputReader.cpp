@@ -17,7 +17,7 @@ using namespace partita;
 namespace {
 
 Dims squeezed(Dims dims) {
-  dims.erase(std::remove(dims.begin(), dims.end(), 1), dims.end());
+  std::erase(dims, 1);
   return dims;
 }
 

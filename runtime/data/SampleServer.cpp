@@ -254,7 +254,7 @@ void SampleServer::start(const Descriptor &listener, const Json &request) {
   std::vector<char *> variables;
   for (char **each = environ; *each; ++each)
     if (std::string_view variable = *each;
-        variable.rfind("OMPI_", 0) != 0 && variable.rfind("PMI", 0) != 0)
+        !variable.starts_with("OMPI_") && !variable.starts_with("PMI"))
       variables.push_back(*each);
   variables.push_back(nullptr);
 

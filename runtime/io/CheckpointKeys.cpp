@@ -40,7 +40,7 @@ CheckpointKeys::spellingsOf(const std::string &name) const {
   if (auto others = renamed.find(name); others != renamed.end())
     keys.insert(keys.end(), others->second.begin(), others->second.end());
   for (std::size_t i = 0, count = keys.size(); i < count; ++i)
-    if (!backbonePrefix.empty() && keys[i].rfind(backbonePrefix, 0) == 0)
+    if (!backbonePrefix.empty() && keys[i].starts_with(backbonePrefix))
       keys.push_back(keys[i].substr(backbonePrefix.size()));
   return keys;
 }

@@ -23,7 +23,7 @@ namespace fs = std::filesystem;
 static const std::string kLeasePrefix = ".lease-";
 
 static bool nameBegins(const fs::path &file, const std::string &prefix) {
-  return file.filename().string().rfind(prefix, 0) == 0;
+  return file.filename().string().starts_with(prefix);
 }
 
 static const std::string &madeFolder(const std::string &path) {

@@ -200,7 +200,7 @@ private:
   /// Files a tensor as a factor, or as a tensor that was saved whole.
   void sortTensor(std::string key, const ArrayView &array) {
     constexpr std::string_view kPrefix = "base_model.model.";
-    if (key.rfind(kPrefix, 0) == 0)
+    if (key.starts_with(kPrefix))
       key.erase(0, kPrefix.size());
     bool isEmbedding = key.find(".lora_embedding_") != std::string::npos;
     if (dropSuffix(key, isEmbedding ? ".lora_embedding_A" : ".lora_A.weight")) {

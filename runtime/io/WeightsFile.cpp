@@ -242,7 +242,7 @@ WeightsFile::mergeStatistics(const Variable &variable) {
   std::vector<float> sums, values;
   int calls = 0;
   for (auto each = arrays.lower_bound(prefix);
-       each != arrays.end() && each->first.rfind(prefix, 0) == 0; ++each) {
+       each != arrays.end() && each->first.starts_with(prefix); ++each) {
     if (each->second.dims != tensor.dims)
       continue;
     values.resize(elementsOf(tensor.dims));

@@ -138,7 +138,7 @@ Image imageOf(const LaunchSpec &launch, std::size_t index) {
     return imageOfOnes(tensor);
   // A routed matmul has both its factors before the indices, and their order
   // behind them.
-  bool isRouted = launch.kernel.rfind("nn.routed", 0) == 0;
+  bool isRouted = launch.kernel.starts_with("nn.routed");
   if (isRouted && index == 3)
     return imageOfOrder(imageOf(launch, 2));
   std::size_t ofIndices = isRouted                             ? 2

@@ -158,7 +158,7 @@ std::string withoutGrouping(std::string_view text) {
 
 std::string withoutSpaces(std::string text) {
   auto isSpace = [](unsigned char c) { return std::isspace(c); };
-  text.erase(std::remove_if(text.begin(), text.end(), isSpace), text.end());
+  std::erase_if(text, isSpace);
   return text;
 }
 

@@ -138,7 +138,7 @@ void RankLog::leave() {
 
 void RankLog::connectsTo(const std::vector<int> &ranks) {
   std::vector<int> others = ranks;
-  others.erase(std::remove(others.begin(), others.end(), rank), others.end());
+  std::erase(others, rank);
   std::lock_guard<std::mutex> lock(mutex);
   connected = others.empty() ? "nobody" : rankList(others);
 }
@@ -604,7 +604,7 @@ std::string RankLog::callList() const {
       "step phase    call state     issued    begun     done  "
       "kind, elements, type, with; label, layer\n";
   Clock::time_point now = Clock::now();
-  auto ago = [&](char(&to)[16], bool known, Clock::time_point time) {
+  auto ago = [&](char (&to)[16], bool known, Clock::time_point time) {
     if (known)
       std::snprintf(to, sizeof(to), "%8.3f",
                     std::chrono::duration<double>(now - time).count());

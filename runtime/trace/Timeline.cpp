@@ -132,7 +132,7 @@ std::vector<LayerOverlap> partita::overlapOf(const std::vector<Span> &spans) {
   std::vector<Interval> waits = waitsOf(spans);
   std::vector<LayerOverlap> rows;
   for (const Span &span : spans)
-    if (span.kind == Span::Kind::call && span.layer.rfind('(', 0) != 0)
+    if (span.kind == Span::Kind::call && !span.layer.starts_with('('))
       rows.push_back({rowOf(span), 1, span.bytes, span.end - span.begin,
                       common(span.begin, span.end, waits)});
   return sumOverlaps({rows});

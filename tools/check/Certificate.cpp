@@ -86,7 +86,7 @@ bool Action::isMover() const {
 
 bool Action::isSum() const {
   return name == kAccumulateKernel || name == "nn.add" || name == "nn.sub" ||
-         name == "nn.neg" || (isLinear && name.rfind("nn.fused", 0) == 0);
+         name == "nn.neg" || (isLinear && name.starts_with("nn.fused"));
 }
 
 bool Action::addsTo(std::size_t write) const {

@@ -52,7 +52,7 @@ int ValueCheck::followOwnRows(const Action &action) {
   AxisSet axes = 0;
   for (int axis : certificate.expertShards[found].axes)
     axes |= AxisSet(1) << axis;
-  bool isRouted = action.name.rfind("nn.routed_matmul", 0) == 0;
+  bool isRouted = action.name.starts_with("nn.routed_matmul");
   bool isKept = updatedBy.count(at) > 0;
   for (int index : action.writes)
     isKept |= phase.buffers[index].purpose == Purpose::result ||

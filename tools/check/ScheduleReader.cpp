@@ -36,7 +36,7 @@ public:
       Fragment fragment;
       fragment.kind = kinds[members.choice("fragment", names)];
       fragment.name = members.string("fragment");
-      fragment.isLast = fragment.name.rfind("last_", 0) == 0;
+      fragment.isLast = fragment.name.starts_with("last_");
       if (fragment.kind == Kind::weights && stages.empty())
         refuse(entry, "only a pipeline defers weight gradients");
       if (fragment.takesMicroBatch() && !stages.empty()) {

@@ -198,9 +198,7 @@ bool partita::dist::isTiling(const Grid &grid, const Layout &layout,
                              const Sizes &sizes) {
   for (size_t d = 0; d < sizes.size(); ++d) {
     std::vector<Range> ranges = rangesOf(grid, layout.dims[d], sizes[d]);
-    ranges.erase(std::remove_if(ranges.begin(), ranges.end(),
-                                [](Range range) { return range.empty(); }),
-                 ranges.end());
+    std::erase_if(ranges, [](Range range) { return range.empty(); });
     std::sort(ranges.begin(), ranges.end());
     if (!tilesInOrder(ranges, sizes[d]))
       return false;

@@ -96,7 +96,7 @@ void BucketTree::Builder::refresh(unsigned variable) {
                 functions[f].scope.end());
   std::sort(near.begin(), near.end());
   near.erase(std::unique(near.begin(), near.end()), near.end());
-  near.erase(std::remove(near.begin(), near.end(), variable), near.end());
+  std::erase(near, variable);
   Price &price = prices[variable];
   price.entries = entriesOf(near) * core.width(variable);
   price.fill = near.size() * near.size();

@@ -110,7 +110,7 @@ Sites::Layout::fromEnvironment(std::vector<int> &ranks) {
   std::vector<int> neighbours = layout.ranksOf(layout.own);
   for (int &rank : ranks)
     rank = placeOf(rank, neighbours);
-  ranks.erase(std::remove(ranks.begin(), ranks.end(), -1), ranks.end());
+  std::erase(ranks, -1);
   return layout;
 }
 

@@ -50,7 +50,7 @@ struct OneDnnPrimitive {
   std::string implementation; ///< oneDNN's name of the code behind it.
 
   /// Whether that is the slow code that defines the operation.
-  bool isReference() const { return implementation.rfind("ref", 0) == 0; }
+  bool isReference() const { return implementation.starts_with("ref"); }
 };
 
 /// Each throws `dnnl::error` where oneDNN has no implementation.

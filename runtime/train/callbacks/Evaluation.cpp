@@ -289,10 +289,8 @@ void Evaluation::addCallersMetrics(EvaluationResult &result) {
     names.push_back(metric.first);
     // The caller's definition of a figure replaces the program's.
     auto &own = result.scores.own;
-    own.erase(std::remove_if(
-                  own.begin(), own.end(),
-                  [&](const auto &each) { return each.first == metric.first; }),
-              own.end());
+    std::erase_if(own,
+                  [&](const auto &each) { return each.first == metric.first; });
     own.push_back(metric);
     if (metric.first == "accuracy")
       result.accuracy.reset();

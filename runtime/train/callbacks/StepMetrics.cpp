@@ -26,9 +26,9 @@ class StepMetrics final : public Callback {
 public:
   explicit StepMetrics(RankContext &run) : Callback(run) {
     for (const Tensor *each : variablesOf(program, {Role::metric}))
-      if (each->name.rfind(kLossTermPrefix, 0) == 0)
+      if (each->name.starts_with(kLossTermPrefix))
         terms.push_back(each);
-      else if (hasLog() && each->name.rfind(kStepScalarPrefix, 0) != 0)
+      else if (hasLog() && !each->name.starts_with(kStepScalarPrefix))
         loads.push_back(each);
   }
 

@@ -39,7 +39,7 @@ bool areKnownToDiffer(const std::string &a, const std::string &b) {
 }
 
 bool isOfCentres(const std::string &digest) {
-  return digest.rfind(RunIdentity::kOfCentres, 0) == 0;
+  return digest.starts_with(RunIdentity::kOfCentres);
 }
 
 /// True if a block of samples that both runs have read differs in an input.
@@ -199,7 +199,7 @@ private:
     auto differ = [](const std::string &a, const std::string &b) {
       auto isLengthOf = [](const std::string &length, const std::string &all) {
         return !length.empty() && length.back() == ':' &&
-               all.rfind(length, 0) == 0;
+               all.starts_with(length);
       };
       return a != b && !isLengthOf(a, b) && !isLengthOf(b, a);
     };
@@ -208,7 +208,7 @@ private:
     for (const auto &[name, digest] : now.identity.data) {
       auto was = before.identity.data.find(name);
       if (was == before.identity.data.end() ||
-          name.rfind(RunIdentity::kBlocksOf, 0) == 0 ||
+          name.starts_with(RunIdentity::kBlocksOf) ||
           isOfCentres(was->second) != isOfCentres(digest))
         continue;
       ++compared;
@@ -279,7 +279,7 @@ private:
     if (kOfDevices.count(name) > 0)
       return Kind::rounding;
     // A plan without DiLoCo has no outer optimizer.
-    if (name.rfind("--outer-", 0) == 0)
+    if (name.starts_with("--outer-"))
       return changeIf(was.count(name) > 0 && is.count(name) > 0);
     // The mode may be followed by the number of ranks.
     auto modeIn = [&](const Texts &texts) {
@@ -310,7 +310,7 @@ private:
           changeIf(isOfThisRelease));
     // The other names describe the model, for which its graph stands.
     for (const std::string &name : names)
-      if (name.rfind("--", 0) == 0)
+      if (name.starts_with("--"))
         compare(name, valueOf(was, name), valueOf(is, name),
                 kindOfSetting(name));
   }

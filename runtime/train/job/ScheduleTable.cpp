@@ -62,7 +62,7 @@ ScheduleTable::ScheduleTable(const std::string &path,
   try {
     for (std::string line; std::getline(lines, line); ++number) {
       if (line.find_first_not_of(" ,;\t") == std::string::npos ||
-          line.rfind("sep=", 0) == 0)
+          line.starts_with("sep="))
         continue;
       if (columns.empty())
         readHeader(cellsOf(line, separator), known);
@@ -134,10 +134,9 @@ void ScheduleTable::readRow(const std::vector<std::string> &cells) {
     if (i == stepColumn || name.empty() || cells[i].empty())
       continue;
     double value = numberInCell(cells[i]);
-    bool isFraction =
-        name.rfind("momentum", 0) == 0 || name.rfind("beta", 0) == 0;
+    bool isFraction = name.starts_with("momentum") || name.starts_with("beta");
     // A group that joins a run later has had fewer updates than the run.
-    bool isSigned = name.rfind("prior_updates", 0) == 0;
+    bool isSigned = name.starts_with("prior_updates");
     if (!std::isfinite(value) || (value < 0 && !isSigned) ||
         (isFraction && value >= 1))
       throw Error("found '" + cells[i].substr(0, 80) + "' for " + name +

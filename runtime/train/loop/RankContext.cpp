@@ -99,7 +99,7 @@ RankContext::scheduleAfter(std::int64_t done) const {
   std::map<std::string, double> row = job.scheduleTable.rowOf(done + 1);
   row.emplace("lr", job.options.lr);
   for (auto &[column, value] : row)
-    if (column.rfind("lr", 0) == 0 && job.plan)
+    if (column.starts_with("lr") && job.plan)
       value = job.options.schedule.rate(value, done, job.plan->last,
                                         state.plateau.reductions);
   return row;

@@ -51,7 +51,7 @@ void Metrics::rewind(std::int64_t done) {
     return;
   constexpr std::string_view kStep = "{\"step\":";
   auto isLater = [&](const std::string &text) {
-    return text.rfind(kStep, 0) == 0 &&
+    return text.starts_with(kStep) &&
            std::strtoll(&text[kStep.size()], nullptr, 10) > done;
   };
   std::deque<std::string> &waiting = file->waiting;
@@ -66,7 +66,7 @@ void Metrics::rewind(std::int64_t done) {
       waiting.clear();
       break;
     }
-    if (text.rfind(kStep, 0) == 0)
+    if (text.starts_with(kStep))
       ending.clear();
     else
       ending.push_back(text);
@@ -132,7 +132,7 @@ static bool isReservedKey(std::string_view key) {
         "consensus_after_step", "expert_load_after_step"})
     if (key == own)
       return true;
-  return key.rfind("eval_", 0) == 0;
+  return key.starts_with("eval_");
 }
 
 void Metrics::step(const Step &step) {

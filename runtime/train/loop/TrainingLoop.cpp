@@ -178,7 +178,7 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
   scalars.resize(entries.size());
   for (const std::size_t entry : entries.select(/*forTraining=*/true))
     for (const Tensor *each : variablesOf(entries[entry], {Role::metric}))
-      if (run.isFirst() && each->name.rfind(kStepScalarPrefix, 0) == 0)
+      if (run.isFirst() && each->name.starts_with(kStepScalarPrefix))
         scalars[entry].push_back(each);
   // Programs of earlier releases must be told whether loss scaling has skipped
   // the last step, and compared collectives wait for the streams.

@@ -68,7 +68,7 @@ Scores ScoreSums::scores(std::int64_t samples) const {
   const std::map<std::string, double> weights = termWeightsOf(program);
   for (std::size_t i = 0; i < columns.size(); ++i) {
     const std::string &result = program.evalSums[i].name;
-    if (result.rfind(sums::kMetric, 0) != 0)
+    if (!result.starts_with(sums::kMetric))
       continue;
     std::string name = result.substr(std::strlen(sums::kMetric));
     std::vector<double> divisor = find(sums::kDivisor + name);

@@ -76,7 +76,7 @@ std::string nextName(const std::string &folder) {
   auto time = static_cast<unsigned long long>(wallTime());
   std::error_code ignored;
   for (const auto &entry : std::filesystem::directory_iterator(folder, ignored))
-    if (std::string name = entry.path().filename(); name.rfind(prefix, 0) == 0)
+    if (std::string name = entry.path().filename(); name.starts_with(prefix))
       time =
           std::max(time, std::strtoull(&name[prefix.size()], nullptr, 10) + 1);
   // Weights & Biases follows only the files that name its host.

@@ -210,7 +210,7 @@ static void removeReplicas(const fs::path &saved) {
   std::error_code ignored;
   for (fs::directory_iterator each(saved, ignored), end; each != end;
        each.increment(ignored))
-    if (each->path().filename().string().rfind("replica-", 0) == 0)
+    if (each->path().filename().string().starts_with("replica-"))
       fs::remove(*each, ignored);
   fs::remove(saved, ignored);
 }

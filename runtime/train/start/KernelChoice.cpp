@@ -191,7 +191,7 @@ bool KernelChooser::checkEngines() {
 void KernelChooser::applyEngines() {
   std::map<std::string, int> choices;
   for (const auto &[key, choice] : run.state.engines)
-    if (key.rfind(platform, 0) == 0)
+    if (key.starts_with(platform))
       choices[key.substr(platform.size())] = choice;
   if (!choices.empty())
     chooseEngines(std::move(choices));

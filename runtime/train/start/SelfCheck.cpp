@@ -41,7 +41,7 @@ static std::string loadedLibraries() {
         std::error_code ignored;
         for (const char *name : {"libcublasLt.", "libcudnn.", "libnccl.",
                                  "libdnnl.", "libmpi.", "libmpich."})
-          if (path.filename().string().rfind(name, 0) == 0)
+          if (path.filename().string().starts_with(name))
             *static_cast<std::string *>(to) +=
                 "loaded      " +
                 std::filesystem::canonical(path, ignored).string() + "\n";

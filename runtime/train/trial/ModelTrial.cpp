@@ -190,9 +190,7 @@ bool ModelTrial::lookFirst() {
 
 bool ModelTrial::findsBetterPixels(std::int64_t spareSamples) {
   std::vector<PixelRemedy> usual = listPixelRemedies(run, *batches);
-  usual.erase(std::remove_if(usual.begin(), usual.end(),
-                             [](const auto &each) { return !each.isUsual; }),
-              usual.end());
+  std::erase_if(usual, [](const auto &each) { return !each.isUsual; });
   // Fewer samples than these would differ by chance too often.
   constexpr std::int64_t kLeastSamples = 4;
   const std::int64_t each =

@@ -114,7 +114,7 @@ std::string emulation::kernelName(const void *kernel) {
     name.erase(at, sizeof(kNowhere) - 1);
   // Without its parameters, and without the result that templates show.
   name = name.substr(0, name.find('('));
-  std::size_t result = name.rfind("void ", 0) == 0 ? 5 : 0;
+  std::size_t result = name.starts_with("void ") ? 5 : 0;
   return name.substr(result);
 }
 

@@ -227,7 +227,7 @@ ncclResult_t ncclCommInitRankConfig(ncclComm_t *handle, int ranks,
     fault(call, "found rank " + std::to_string(rank) + " of " +
                     std::to_string(ranks) + ", expected one of them");
   if (std::memchr(id.internal, 0, sizeof(id.internal)) == nullptr ||
-      std::string(id.internal).rfind("/partita-emulation-", 0) != 0)
+      !std::string(id.internal).starts_with("/partita-emulation-"))
     fault(call, "found an id that ncclGetUniqueId has not given");
   cudaDeviceProp properties;
   cudaGetDeviceProperties(&properties, currentDevice());

@@ -94,7 +94,7 @@ Connection::Connection(std::string host, const RemoteOptions &options,
   } else if (purpose == Purpose::visit) {
     // Only a login that works can tell that the directory is gone.
     std::string found = ask("printf :; " + folder.visiting());
-    if (!found.empty() && found.rfind(":/", 0) != 0)
+    if (!found.empty() && !found.starts_with(":/"))
       throw NoEarlierDirectory("host " + name + " has no job of this run");
     directory = found.erase(0, 1);
   } else {

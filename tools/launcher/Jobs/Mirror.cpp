@@ -77,7 +77,7 @@ void Mirror::begin(Flags &flags) {
 void Mirror::sendReplies() {
   std::error_code ignored;
   for (const fs::path &file : fs::directory_iterator(callbacks, ignored))
-    if (file.filename().string().rfind("reply-", 0) == 0) {
+    if (file.filename().string().starts_with("reply-")) {
       host.push({file}, kRemoteCallbacks);
       fs::remove(file);
     }

@@ -75,7 +75,7 @@ public:
   }
   /// True if an absolute path lies below the directory.
   bool contains(const std::string &path) const {
-    return path.rfind(root + "/", 0) == 0;
+    return path.starts_with(root + "/");
   }
   /// Returns the first earlier/N that does not exist.
   std::string nextEarlier() const;
