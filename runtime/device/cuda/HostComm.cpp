@@ -155,7 +155,7 @@ void HostComm::tell() {
 }
 
 std::byte *HostComm::staging(std::size_t bytes) {
-  if (bytes > pinnedBytes) {
+  if (!pinned || bytes > pinnedBytes) {
     settle();
     // Freed first: pinned memory is scarce.
     pinned.reset();
