@@ -8,7 +8,6 @@ import subprocess
 
 import lit.formats
 import lit.TestingConfig
-import lit.TestRunner
 import lit.util
 
 config.name = "Partita"
@@ -18,21 +17,7 @@ config.excludes = ["Inputs", "unit", "conformance"]
 config.test_source_root = os.path.dirname(__file__)
 
 # Seconds; a test that runs longer than this hangs.
-lit_config.maxIndividualTestTime = 900
-
-
-def execute_or_cancel(command, shell, results, timer,
-                      execute=lit.TestRunner._executeShCmd):
-    try:
-        return execute(command, shell, results, timer)
-    except lit.TestRunner.InternalShellError:
-        timer.cancel()
-        raise
-
-
-# After an error such as "command not found", lit leaves the test's timer
-# running, and the whole run cannot end until that timer fires.
-lit.TestRunner._executeShCmd = execute_or_cancel
+config.maxIndividualTestTime = 900
 
 # ---- The tools, found in this build first, then in LLVM's folder ----------
 
@@ -102,7 +87,7 @@ def first_that(condition, candidates):
 # Long tests: tools/run-tests --full, or lit --param full=1.
 if lit.util.pythonize_bool(lit_config.params.get("full")):
     config.available_features.add("full")
-    lit_config.maxIndividualTestTime = 3600
+    config.maxIndividualTestTime = 3600
 # %sample{OPTIONS}: options that shorten a test, except in a full run.
 config.substitutions.append(
     (r"%sample\{([^}]*)\}",

@@ -26,7 +26,7 @@ class Suite:
         self.options = lit.LitConfig.LitConfig(
             progname="lit",
             path=[],
-            quiet=True,
+            diagnostic_level="warning",
             useValgrind=False,
             valgrindLeakCheck=False,
             valgrindArgs=[],
@@ -122,4 +122,4 @@ def pytest_itemcollected(item):
         needed.add("not-sanitized")
     if missing := sorted(needed - suite.python.available_features):
         item.add_marker(pytest.mark.skip(reason=describe_missing(missing)))
-    item.add_marker(pytest.mark.timeout(suite.options.maxIndividualTestTime))
+    item.add_marker(pytest.mark.timeout(suite.python.maxIndividualTestTime))
