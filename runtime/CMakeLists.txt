@@ -50,6 +50,9 @@ target_compile_features(PartitaRuntimeHeaders INTERFACE cxx_std_20)
 target_include_directories(PartitaRuntimeHeaders INTERFACE
   "$<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>"
   "$<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>")
+# LD_LIBRARY_PATH may name another cuDNN or MPI. It comes before a program's own
+# folders only with these tags, which not every linker writes by default.
+target_link_options(PartitaRuntimeHeaders INTERFACE -Wl,--enable-new-dtags)
 
 # partita_add_runtime_library(NAME source... LINK library...)
 function(partita_add_runtime_library name)
