@@ -17,6 +17,8 @@
 #include <CLI/Config.hpp>
 #include <CLI/Formatter.hpp>
 
+#include <numeric>
+
 using namespace partita;
 
 namespace {
