@@ -12,6 +12,7 @@
 #include "codegen/Program/NvccFailure.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "runtime/io/OutputFile.h"
+#include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/ADT/SmallVectorExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -97,9 +98,11 @@ Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false,
     }
     errs() << '\n';
   }
-  SmallString<128> log;
+  SmallString<128> model, log;
+  path::system_temp_directory(/*erasedOnReboot=*/true, model);
   if (std::error_code error =
-          fs::createTemporaryFile("partita-build", "log", log))
+          fs::createUniqueFile(model + "/partita-build-%%%%%%.log", log,
+                               fs::owner_read | fs::owner_write))
     return fail("cannot create a temporary file: " + error.message());
   std::string message;
   int code =
@@ -342,6 +345,18 @@ static Error installExecutable(const std::string &linked,
               : Error::success();
 }
 
+/// Objects hold the model's structure and constants, and compilers would leave
+/// them readable by all.
+static Expected<std::string> makePrivateFolder() {
+  SmallString<128> folder;
+  fs::createUniquePath("partita-building-%%%%%%%%", folder,
+                       /*MakeAbsolute=*/true);
+  if (std::error_code code =
+          fs::create_directory(folder, /*IgnoreExisting=*/false, fs::owner_all))
+    return fail("cannot create '" + folder + "': " + code.message());
+  return absolute(folder);
+}
+
 Error buildProgram(StringRef folder, StringRef executable,
                    const BuildOptions &options) {
   bool isCuda = options.target == Target::cuda;
@@ -349,15 +364,18 @@ Error buildProgram(StringRef folder, StringRef executable,
   if (!tools)
     return tools.takeError();
 
-  SmallString<128> partial;
-  fs::createUniquePath("partita-building-%%%%%%%%", partial,
-                       /*MakeAbsolute=*/true);
+  Expected<std::string> scratch = makePrivateFolder();
+  if (!scratch)
+    return scratch.takeError();
+  auto removal =
+      make_scope_exit([&] { (void)fs::remove_directories(*scratch); });
+  const std::string linked = *scratch + "/program";
   const std::string suffix = isCuda ? ".cu" : ".cpp";
   std::vector<std::string> stems = {options.program}, objects;
   while (stems.size() < options.entries)
     stems.push_back(stemOfEntry(stems.size()));
   for (const std::string &stem : stems)
-    objects.push_back((partial + "-" + stem + ".o").str());
+    objects.push_back(*scratch + "/" + stem + ".o");
 
   // A compiler takes a gigabyte or more for a large model.
   constexpr unsigned kMostCompilers = 8;
@@ -369,8 +387,7 @@ Error buildProgram(StringRef folder, StringRef executable,
       // The compiler runs in the source's folder, whose name is often random
       // and would keep ccache from knowing the program again.
       std::vector<std::string> compile = tools->compile;
-      append_values(compile, "-c", stems[i] + suffix, "-o",
-                    absolute(objects[i]));
+      append_values(compile, "-c", stems[i] + suffix, "-o", objects[i]);
       failures[i] =
           toString(isCuda ? runNvcc(compile, options.verbose, folder)
                           : run(compile, options.verbose, folder).takeError());
@@ -378,18 +395,13 @@ Error buildProgram(StringRef folder, StringRef executable,
   compilers.wait();
   std::vector<std::string> link = {tools->linker};
   append_range(link, objects);
-  append_values(link, "-o", partial.str().str());
+  append_values(link, "-o", linked);
   append_range(link, tools->link);
 
   erase(failures, "");
   Error error = failures.empty() ? run(link, options.verbose).takeError()
                                  : fail(failures.front());
-  for (const std::string &object : objects)
-    (void)fs::remove(object);
-  if (!error)
-    error = installExecutable(partial.c_str(), executable.str());
-  (void)fs::remove(partial);
-  return error;
+  return error ? std::move(error) : installExecutable(linked, executable.str());
 }
 
 } // namespace partita::codegen

@@ -98,6 +98,10 @@ ArrayFiles::ArrayFiles(const DataRequest &request, NameList names,
     if (!entry.name.empty() && !isPlain)
       named.push_back(&entry);
   subset = subsetOf(named);
+  // An array with a known name may count by being there, as that of pairs does.
+  for (const FoundArray &entry : entries)
+    if (!entry.name.empty() && entry.subset() == subset)
+      request.noteFile(entry.file);
 }
 
 /// True if an array that the program can do without is named by a directory or
@@ -123,11 +127,9 @@ void ArrayFiles::addFolder(const NameList &folders) {
     path = joinPath(path, folder);
   FolderListing listing(path);
   for (const std::string &file : listing.files)
-    if (isPlain ? suffixOf(file) == ".npy" : isArraySuffix(suffixOf(file))) {
-      request.noteArrays(path, suffixOf(file));
+    if (isPlain ? suffixOf(file) == ".npy" : isArraySuffix(suffixOf(file)))
       addFile(joinPath(path, file), folders,
               std::filesystem::path(file).stem());
-    }
   if (isPlain || folders.size() == kDeepestArrayFolder)
     return;
   for (const std::string &folder : listing.folders) {
@@ -149,7 +151,7 @@ void ArrayFiles::addFile(const std::string &path, const NameList &folders,
                       std::function<ArrayShard(std::int64_t)> open) {
     NameList parts = folders;
     parts.insert(parts.end(), {stem, member});
-    add({member.empty() ? path : path + ":" + member, std::move(open),
+    add({member.empty() ? path : path + ":" + member, path, std::move(open),
          int(folders.size())},
         parts, /*onlyLastNames=*/members > 1);
   };
@@ -332,6 +334,7 @@ ArrayShards ArrayFiles::openShards(FoundArrays shards,
   ArrayShards opened;
   std::int64_t unchecked = request.options.checkedBytes;
   for (const FoundArray *entry : shards) {
+    request.noteFile(entry->file);
     opened.push_back(entry->open(unchecked));
     opened.back().name = entry->location;
     unchecked -= std::int64_t(opened.back().view.bytes);

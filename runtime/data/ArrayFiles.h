@@ -41,7 +41,7 @@ public:
 
 private:
   struct FoundArray {
-    std::string location;
+    std::string location, file;
     /// For the argument see NpzFile::array.
     std::function<ArrayShard(std::int64_t)> open;
     int depth;

@@ -51,6 +51,7 @@ struct DataPlaces {
   /// These have the suffixes that are taken in each folder. Those of `trees`
   /// are also taken in all folders below.
   std::map<std::string, std::set<std::string>> folders, trees;
+  std::set<std::string> files;
 };
 
 struct DataOptions {

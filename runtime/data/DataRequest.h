@@ -63,10 +63,14 @@ struct DataRequest {
         (isTree ? options.places->trees : options.places->folders)[folder];
     suffixes.insert(kImageSuffixes.begin(), kImageSuffixes.end());
   }
-  /// Notes there that the files with this suffix are taken from a folder.
-  void noteArrays(const std::string &folder, const std::string &suffix) const {
+  /// Notes there that each .npy file of a folder is a sample.
+  void noteArrays(const std::string &folder) const {
     if (options.places)
-      options.places->folders[folder].insert(suffix);
+      options.places->folders[folder].insert(".npy");
+  }
+  void noteFile(const std::string &path) const {
+    if (options.places)
+      options.places->files.insert(path);
   }
 
   /// Whether an input is read if the data has it, and whether it must.

@@ -85,7 +85,7 @@ static std::vector<SampleFolder> findIn(const DataRequest &request,
     if (holdsPictures)
       request.notePictures(path, /*isTree=*/false);
     else
-      request.noteArrays(path, ".npy");
+      request.noteArrays(path);
     found.insert(
         &input == leadingInputOf(program) ? found.begin() : found.end(),
         {&input, path, holdsPictures ? pictures : arrays, holdsPictures});

@@ -33,5 +33,7 @@ std::string partita::listData(const Entries &entries, const Options &options) {
     open(/*trains=*/false, options.evaluates(),
          !options.predict.empty() || options.asksForMetrics);
   }
-  return dumpJson({{"folders", places.folders}, {"trees", places.trees}});
+  return dumpJson({{"files", places.files},
+                   {"folders", places.folders},
+                   {"trees", places.trees}});
 }

@@ -16,7 +16,7 @@ namespace partita {
 /// Opens the folders of data as a job with these options would, and returns
 /// their `DataPlaces` as a line of JSON. Throws `Error` as the job would.
 ///
-///   {"folders":{"data/train":[".npy"]},"trees":{}}
+///   {"files":["data/x.npy"],"folders":{"val/masks":[".npy"]},"trees":{}}
 std::string listData(const Entries &entries, const Options &options);
 
 } // namespace partita

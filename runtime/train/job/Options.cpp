@@ -324,8 +324,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
                 "print the replica of each rank, instead of training",
                 o.listsReplicas);
     line.toggle("--list-data",
-                "print the folders and suffixes of the files that the run "
-                "reads as data, instead of training",
+                "print the files and folders that the run reads as data, "
+                "instead of training",
                 o.listsData);
   }
   line.number(

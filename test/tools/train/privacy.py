@@ -65,6 +65,20 @@ def caches_are_closed() -> None:
     assert mode_of("cache") == 0o700
 
 
+def builds_are_closed() -> None:
+    spy = runs.write_script(
+        "spy",
+        'case " $* " in *" -c "*) stat -c %a "$TMPDIR"/partita-build* '
+        '> "${0%/*}/modes";; esac; exec c++ "$@"',
+    )
+    scratch = os.path.abspath("scratch")
+    os.mkdir(scratch)
+    with mock.patch.dict(os.environ, CXX=str(spy), TMPDIR=scratch):
+        ownership.partita("compile", "net.onnx", "--batch", 8, "-o", "built")
+    assert sorted(Path("modes").read_text().split()) == ["600", "700"]
+    assert os.listdir(scratch) == []
+
+
 def places_of_another_account() -> None:
     if os.geteuid():
         return
@@ -127,8 +141,9 @@ def only_read_files_travel() -> None:
     assert copies_of(*flags, run="travels") == []
     shutil.copy(same / "x.npy", same / "x-1.npy")
     write(OWN, "model.safetensors", "photos/me.jpg", "old/x.npy")
+    write(OWN, "salaries.npy", "x_test.npy")
     assert copies_of(*flags, run="travels") == read
-    for name in "model.safetensors", "photos", "old":
+    for name in "model.safetensors", "photos", "old", "salaries.npy", "x_test.npy":
         subprocess.run(["rm", "-r", OWN / name], check=True)
 
     # The host's further shard makes a difference, and an old copy is cleared.

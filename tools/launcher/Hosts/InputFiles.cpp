@@ -85,6 +85,10 @@ void InputFiles::addSamples(const std::optional<DataPlaces> &places) {
   };
   add(places->folders, "*");
   add(places->trees, "**");
+  for (const std::string &file : places->files)
+    if (const fs::path inner = fs::path(file).lexically_relative(root);
+        !inner.empty() && *inner.begin() != "..")
+      rules.push_back({true, "/" + literally(inner.native())});
 }
 
 void InputFiles::addWeights() {
@@ -165,6 +169,7 @@ std::optional<DataPlaces> findDataPlaces(const std::string &program,
       parseJson(llvm::StringRef(process.output).trim(), found))
     return std::nullopt;
   DataPlaces places;
+  found.at("files").get_to(places.files);
   found.at("folders").get_to(places.folders);
   found.at("trees").get_to(places.trees);
   return places;

@@ -19,10 +19,12 @@ std::string askingForConsent(const std::string &hosts, bool areCopies) {
       "neither encrypt nor authenticate; whoever reaches that network could "
       "read the weights, or break into the job. Choose one:\n"
       "  - If you trust all who reach it, give --trust-network, or set {1}=1.\n"
-      "  - Join the hosts with WireGuard, and {2}",
+      "  - Join the hosts with WireGuard (wireguard-go counts if you can enter "
+      "/var/run/wireguard), and {2}",
       hosts, kTrustVariable,
       areCopies
-          ? "set MASTER_ADDR to the first one's address in the tunnel.\n"
+          ? "set MASTER_ADDR to the first one's address in the tunnel; with "
+            "torchrun's c10d rendezvous, give each its own in --local-addr.\n"
             "  - If all copies are on one host, set MASTER_ADDR=localhost."
           : "name their addresses in the tunnel in --hosts.\n"
             "  - Train with --sync diloco, which needs only ssh if each host "
