@@ -14,8 +14,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND
     "or newer; name one in CXX, or run tools/quickstart, which installs one")
 endif()
 
-# What nvcc reads stays within C++20, the newest standard that it has: .cu
-# files, the headers that they include, and emitted programs.
+# .cu files and their headers are C++20, the newest standard that nvcc has.
+# Emitted programs and the public headers are C++17: each job compiles them, and
+# the standard headers of C++20 would add a second to that.
 set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)

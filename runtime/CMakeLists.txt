@@ -46,7 +46,7 @@ endif()
 
 # The public headers, and this folder for the runtime's own.
 add_library(PartitaRuntimeHeaders INTERFACE)
-target_compile_features(PartitaRuntimeHeaders INTERFACE cxx_std_20)
+target_compile_features(PartitaRuntimeHeaders INTERFACE cxx_std_17)
 target_include_directories(PartitaRuntimeHeaders INTERFACE
   "$<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>"
   "$<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>")

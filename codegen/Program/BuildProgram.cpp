@@ -167,7 +167,7 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
       return host.takeError();
     // The level of the host code, which only launches kernels and is long;
     // device code is always optimised.
-    compile = {*nvcc, "-std=c++20", "-O0", "-ccbin", *host};
+    compile = {*nvcc, "-std=c++17", "-O0", "-ccbin", *host};
     for (StringRef arch : options.archs) {
       StringRef number = arch;
       number.consume_front("sm_");
@@ -185,7 +185,7 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
       compile.push_back(flag);
     }
   } else {
-    compile = {*compiler, "-std=c++20", "-march=" + options.cpuArch};
+    compile = {*compiler, "-std=c++17", "-march=" + options.cpuArch};
     append_range(compile, cpuFlags());
 #ifdef __x86_64__
     compile.emplace_back(kWideVectorsFlag);

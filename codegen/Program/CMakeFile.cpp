@@ -59,7 +59,7 @@ endif()
               ? ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCuda)\n"
               : ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCpu)\n";
   if (isCuda) {
-    text += "target_compile_features(train PRIVATE cuda_std_20)\n";
+    text += "target_compile_features(train PRIVATE cuda_std_17)\n";
     text += "set_target_properties(train PROPERTIES CUDA_ARCHITECTURES \"";
     for (auto [i, arch] : enumerate(options.archs)) {
       StringRef number = arch;

@@ -22,8 +22,8 @@ bool refusesHostCompiler(StringRef said) {
 }
 
 std::vector<std::string> findHostCompilers() {
-  // GCC 10 is the first with which nvcc takes C++20.
-  constexpr int kNewest = 30, kOldest = 10;
+  // GCC 8 is the first with all of C++17 that programs use.
+  constexpr int kNewest = 30, kOldest = 8;
   std::vector<std::string> found;
   auto add = [&](const std::string &name) {
     if (auto program = sys::findProgramByName(name);

@@ -97,7 +97,7 @@ class Toolchain:
                 flags.append(text)
             elif kind in ("library", "link"):
                 self.link.append(path if kind == "library" else text)
-        compiler = [CLANG or "g++", "-std=c++20", "-O0", "-w", "-fopenmp-simd"]
+        compiler = [CLANG or "g++", "-std=c++17", "-O0", "-w", "-fopenmp-simd"]
         if CLANG:
             flags += ["-Xclang", "-fno-pch-timestamp"]
             flags += ["-fpch-instantiate-templates"]

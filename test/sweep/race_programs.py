@@ -162,7 +162,7 @@ def build(partita, tsan, folder, model, options):
                  if "ChannelCases" not in name and "Emulat" not in name]
     mpi = run(["mpicc", "--showme:link"]).stdout.split()
     linked = run(
-        ["clang++-22", "-std=c++20", "-O1", "-g", "-w", "-fsanitize=thread",
+        ["clang++-22", "-std=c++17", "-O1", "-g", "-w", "-fsanitize=thread",
          "-I" + os.path.join(ROOT, "runtime", "include"),
          os.path.join(source, "train.cpp"), "-o", binary,
          "-Wl,--start-group"] + libraries + ["-Wl,--end-group"] + mpi

@@ -85,7 +85,7 @@ def run(arguments: argparse.Namespace) -> None:
         if not shutil.which(compiler):
             print(f"{compiler} is not installed, so {target} is left out")
             continue
-        flags += ["-std=c++20", f"-I{INCLUDE}", "-c"]
+        flags += ["-std=c++17", f"-I{INCLUDE}", "-c"]
         first = 0.0
         for blocks in arguments.blocks:
             source = emit(arguments, target, blocks)

@@ -14,7 +14,7 @@ import re
 import subprocess
 import sys
 
-FLAGS = ["-std=c++20", "-O3", "-ffp-contract=fast", "-fno-math-errno",
+FLAGS = ["-std=c++17", "-O3", "-ffp-contract=fast", "-fno-math-errno",
          "-fno-trapping-math", "-fopenmp", "-fopt-info-vec-optimized", "-c",
          "-o", "/dev/null", "-x", "c++", "-"]
 

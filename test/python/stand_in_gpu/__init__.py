@@ -20,7 +20,7 @@ def environment(folder):
     # PyTorch also opens the driver, by this name.
     library = Path(folder).absolute() / "libcuda.so.1"
     subprocess.run(
-        ["c++", "-std=c++20", "-shared", "-fPIC", f"-Wl,-soname,{library.name}"]
+        ["c++", "-std=c++17", "-shared", "-fPIC", f"-Wl,-soname,{library.name}"]
         + [f"-I{nvcc.parents[1]}/include", "-I/usr/local/cuda/include"]
         + [here / "Runtime.cpp", "-o", library],
         check=True,
