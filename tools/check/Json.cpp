@@ -115,7 +115,7 @@ private:
     if (!open.empty())
       value = open.back()->kind == Json::Kind::array
                   ? &open.back()->elements.emplace_back()
-                  : &open.back()->members.back().second;
+                  : &open.back()->members.back().value;
     value->kind = kind;
     value->offset = at;
     return value;

@@ -45,12 +45,18 @@ struct Json {
   double number = 0;
   std::string string;
   std::vector<Json> elements;
-  std::vector<std::pair<std::string, Json>> members;
+  struct Member;
+  std::vector<Member> members;
   /// Where the value begins in the text.
   std::size_t offset = 0;
 
   /// The member of that name, or null.
   const Json *find(const char *name) const;
+};
+
+struct Json::Member {
+  std::string name;
+  Json value;
 };
 
 /// Reads one value that fills `text`. Throws `Refusal` at the byte where the

@@ -88,9 +88,9 @@ public:
   /// Null where there is none.
   const Json *optional(const char *name) {
     for (std::size_t i = 0; i < value.members.size(); ++i)
-      if (value.members[i].first == name) {
+      if (value.members[i].name == name) {
         taken[i] = true;
-        return &value.members[i].second;
+        return &value.members[i].value;
       }
     return nullptr;
   }
@@ -147,9 +147,9 @@ public:
   void finish() const {
     for (std::size_t i = 0; i < taken.size(); ++i)
       if (!taken[i])
-        refuse(value.members[i].second, what + " has no member \"" +
-                                            value.members[i].first +
-                                            "\" in this version of the format");
+        refuse(value.members[i].value, what + " has no member \"" +
+                                           value.members[i].name +
+                                           "\" in this version of the format");
   }
   std::string text(const char *name) const {
     return std::string("\"") + name + "\" of " + what;
