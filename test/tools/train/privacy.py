@@ -143,7 +143,13 @@ def only_read_files_travel() -> None:
     write(OWN, "model.safetensors", "photos/me.jpg", "old/x.npy")
     write(OWN, "salaries.npy", "x_test.npy")
     assert copies_of(*flags, run="travels") == read
-    for name in "model.safetensors", "photos", "old", "salaries.npy", "x_test.npy":
+    for name in (
+        "model.safetensors",
+        "photos",
+        "old",
+        "salaries.npy",
+        "x_test.npy",
+    ):
         subprocess.run(["rm", "-r", OWN / name], check=True)
 
     # The host's further shard makes a difference, and an old copy is cleared.
