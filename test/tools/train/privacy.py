@@ -244,12 +244,15 @@ def job_of_another_account() -> None:
         return
     shutil.rmtree("far", ignore_errors=True)
     ownership.abandon("busy")
-    login = ownership.far(f'touch "{Path.cwd()}/logged-in"')[3]
+    # The abandoned launcher's children may still log in, and lack the variable.
+    login = ownership.far('[ -z "$WITNESS" ] || touch "$WITNESS"')[3]
+    os.environ["WITNESS"] = os.path.abspath("logged-in")
     os.chown("busy/.partita/job.json", OTHER, OTHER)
     for command in "status", "stop":
         assert "your own --ssh" in ownership.partita(command, "busy", code=1)
     assert not Path("logged-in").exists()
     ownership.partita("stop", "busy", "--ssh", login)
+    assert Path("logged-in").exists()
     assert checkpoint("busy") == 4
 
 
