@@ -71,7 +71,7 @@ def partita(hosts, *words, members=(1, 2)):
 def recording(hosts):
     """Yields a list, which afterwards has the bytes that crossed the switch."""
     file, found = hosts.folder / "capture", []
-    words = "tcpdump -i switch -Z root -B 262144 -w"
+    words = "tcpdump -i switch -Z root -B 1048576 -w"
     recorder = subprocess.Popen(
         ["ip", "netns", "exec", hosts.switch, *words.split(), file],
         stderr=subprocess.PIPE,
@@ -81,7 +81,8 @@ def recording(hosts):
     # The kernel hands over what it has captured once a second.
     time.sleep(2)
     recorder.terminate()
-    assert b"\n0 packets dropped by kernel" in recorder.communicate()[1]
+    said = recorder.communicate()[1]
+    assert b"\n0 packets dropped by kernel" in said, said
     found.append(file.read_bytes())
 
 
