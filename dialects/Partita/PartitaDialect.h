@@ -17,6 +17,13 @@
 namespace partita {
 
 // The names of the discardable attributes, which PartitaDialect.td describes.
+constexpr auto kVersionAttr = PartitaDialect::VersionAttrHelper::getNameStr();
+constexpr auto kRequestAttr = PartitaDialect::RequestAttrHelper::getNameStr();
+constexpr auto kFunctionAttr = PartitaDialect::FunctionAttrHelper::getNameStr();
+constexpr auto kGradientOfAttr =
+    PartitaDialect::GradientOfAttrHelper::getNameStr();
+constexpr auto kSavedBytesAttr =
+    PartitaDialect::SavedBytesAttrHelper::getNameStr();
 constexpr auto kBatchAttr = PartitaDialect::BatchAttrHelper::getNameStr();
 constexpr auto kLossAttr = PartitaDialect::LossAttrHelper::getNameStr();
 constexpr auto kClassWeightsAttr =

@@ -12,8 +12,22 @@ include "dialects/Partita/Discardables.td"
 include "mlir/IR/OpBase.td"
 
 def Partita_Dialect : DialectWith<"partita", [
+  Discardable<"version", StringKind, "module",
+      "The version of Partita that has written the module.">,
+  Discardable<"request", DictionaryKind, "module",
+      "The options of the compilation that has made the module, by flag.">,
   Discardable<"batch", IntegerKind, "module",
       "The samples of a step, on all ranks together.">,
+  Discardable<"function", DictionaryKind, "module",
+      "The step is a function without loss, optimizer or state. `weights` and "
+      "`data` say how the caller's tensors lie: `first`, `replicated` or "
+      "`rows`.">,
+  Discardable<"gradient_of", StringKind, "argument, result",
+      "In a function, this is the gradient of the output, input or weight of "
+      "that name, and belongs to the backward pass.">,
+  Discardable<"saved_bytes", IntegerKind, "`spmd.class`",
+      "In a function, the size of the block in which a forward call leaves "
+      "values for its backward call. It follows the arena's persistent part.">,
   Discardable<"loss", StringKind, "module", "The name of the loss.">,
   Discardable<"class_weights", FloatsKind, "module",
       "The weight of each class in the loss.">,
