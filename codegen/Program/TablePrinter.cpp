@@ -73,8 +73,9 @@ programVariables(const Schedule &schedule) {
         dense && dense.isSplat()) {
       if (isa<FloatType>(dense.getElementType())) {
         variable.fill = dense.getSplatValue<FloatAttr>().getValueAsDouble();
-      } else {
-        APInt value = dense.getSplatValue<APInt>();
+      } else if (const APInt value = dense.getSplatValue<APInt>();
+                 value.isSignedIntN(std::numeric_limits<double>::digits)) {
+        // A larger integer, which a double would round, goes into the file.
         variable.fill = static_cast<double>(type.isInteger(1)
                                                 ? int64_t(value.getZExtValue())
                                                 : value.getSExtValue());

@@ -80,9 +80,9 @@ Value constantBody(OpBuilder &builder, Location loc, ConstantOp constant) {
   if (isa<FloatType>(type))
     return scalarLiteral(builder, loc, type,
                          elements.getSplatValue<APFloat>().convertToDouble());
-  return scalarLiteral(
-      builder, loc, type,
-      static_cast<double>(elements.getSplatValue<APInt>().getSExtValue()));
+  // A double would round a large integer.
+  return builder.create<arith::ConstantOp>(
+      loc, elements.getSplatValue<IntegerAttr>());
 }
 
 /// Creates an nn.fused that inherits the split of `like` and whether it is

@@ -157,6 +157,15 @@ LogicalResult buildRange(NodeContext &c) {
   double start = parts[0]->numberAt(0), limit = parts[1]->numberAt(0),
          delta = parts[2]->numberAt(0);
   double count = std::ceil((limit - start) / delta);
+  // Doubles cannot tell large integers apart, but they can count the steps.
+  if (!c.isFloat(0) && delta != 0.0) {
+    auto wide = [&](unsigned i) {
+      return APInt(/*numBits=*/128, parts[i]->intAt(0), /*isSigned=*/true);
+    };
+    count = llvm::APIntOps::RoundingSDiv(wide(1) - wide(0), wide(2),
+                                         APInt::Rounding::UP)
+                .signedRoundToDouble();
+  }
   if (delta == 0.0 || !std::isfinite(count))
     return c.error("a range from " + std::to_string(start) + " to " +
                    std::to_string(limit) + " by " + std::to_string(delta));
