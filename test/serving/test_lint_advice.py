@@ -11,7 +11,7 @@ import shlex
 import numpy as np
 import onnx
 import pytest
-from served_graph import FLOAT, Net, lint, randn, serve, trained_names
+from served_graph import FLOAT, INT64, Net, lint, randn, serve, trained_names
 from train_harness import expect_text, run
 
 
@@ -152,7 +152,7 @@ def test_time_is_not_taken_for_the_batch(layer):
     net.save()
     said = lint(status=1)
     expect_accepted(said, "--shape", "x=Nx128x1x4")
-    expect_text(said, "is time and not the batch", "shuffled samples")
+    expect_text(said, "is no batch, but a length", "shuffled samples")
 
 
 def test_features_of_an_encoder_are_no_classes():
@@ -270,3 +270,59 @@ def test_the_command_trains():
         for path in ("model.onnx", "model.run/trained.onnx")
     )
     assert after > before
+
+
+@pytest.mark.parametrize("own, ranks, batch", [(1, 2, 8), (2, 3, 9), ("N", 12, 12)])
+def test_each_rank_gets_a_sample(own, ranks, batch):
+    net = Net(x=[own, 4])
+    net.linear("x", 4, 3)
+    net.save()
+    words = f"partita lint model.onnx --ranks {ranks}".split()
+    expect_accepted(run(*words, status=int(own == "N")), "--batch", str(batch))
+
+
+def test_a_batch_of_one_stays_if_its_sample_is_split():
+    net = Net(x=[1, 4])
+    net.linear("x", 4, 6)
+    net.save()
+    said = run(*"partita lint model.onnx --grid 2:model".split())
+    assert "--batch" not in advised(said)
+
+
+@pytest.mark.parametrize("layer", ["GRU", "GRU from zero", "cell"])
+def test_a_state_gets_no_loss(layer):
+    net = Net(x=["batch", 5, 4])
+    if layer == "cell":
+        old = net.linear(net.input("state", ["batch", 3]), 3, 3)
+        new = net.linear(net.ReduceMean("x", [1], keepdims=0), 4, 3)
+        hidden = state = net.Tanh(net.Add(old, new))
+    else:
+        first = net.input("state", [1, "batch", 3]) if layer == "GRU" else ""
+        matrices = net.weight(1, 9, 4), net.weight(1, 9, 3)
+        x = net.Transpose("x", perm=[1, 0, 2])
+        attributes = dict(hidden_size=3, linear_before_reset=1, results=2)
+        steps, state = net.GRU(x, *matrices, "", "", first, **attributes)
+        hidden = net.Transpose(net.Squeeze(steps, [1]), perm=[1, 0, 2])
+    speech = net.Sigmoid(net.linear(hidden, 3, 1))
+    mask = net.Sigmoid(net.linear(hidden, 3, 2))
+    file = net.model()
+    for name in speech, state:
+        file.graph.output.append(onnx.helper.make_tensor_value_info(name, FLOAT, None))
+    onnx.save(file, "model.onnx")
+    said = run(*"partita lint model.onnx --batch 4".split())
+    expect_accepted(said, *f"--loss {mask}=bce --loss {speech}=bce".split())
+    assert state not in " ".join(advised(said))
+
+
+@pytest.mark.parametrize("flags", ["--shape edges=2xN", "--dim edges=128"])
+def test_the_nodes_of_a_graph_are_not_its_samples(flags):
+    net = Net(x=["atoms", 4])
+    net.input("edges", [2, "edges"], INT64)
+    hidden = net.Tanh(net.linear("x", 4, 4))
+    targets = net.Expand(net.Unsqueeze(net.Gather("edges", 1), [1]), [1, 4])
+    messages = net.Gather(hidden, net.Gather("edges", 0))
+    net.linear(net.ScatterElements(hidden, targets, messages, reduction="add"), 4, 2)
+    net.save()
+    said = lint(flags, status=1)
+    expect_text(said, "would mix shuffled samples")
+    expect_accepted(said, "--shape", "x=Nx128x4", "--shape", "edges=Nx2x128")

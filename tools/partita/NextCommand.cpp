@@ -29,7 +29,29 @@ struct TrainableOutput {
   /// True if it has several dimensions of which the last holds the classes,
   /// although the default takes the first.
   bool needsClassAxis;
+  /// True if the model keeps it for its next call, so that it has no labels.
+  bool isState;
 };
+
+/// True if `output` is the last state of a recurrent layer, or the new value of
+/// a further input, as that of a cell or a cache is.
+bool holdsState(Value output) {
+  if (frontend::classHeadOf(output))
+    return false;
+  auto isLastState = [](Value each) {
+    auto layer = each.getDefiningOp<nn::RecurrentOp>();
+    return layer &&
+           (each == layer.getLastHidden() || each == layer.getLastCell());
+  };
+  const SmallVector<Operation *> last = frontend::lastOperationsOf(output);
+  if (!last.empty() && llvm::all_of(last, llvm::IsaPred<nn::RecurrentOp>) &&
+      llvm::any_of(nn::ancestorsOf(output), isLastState))
+    return true;
+  return llvm::any_of(nn::argumentsBehind(output), [&](Value input) {
+    return cast<BlockArgument>(input).getArgNumber() > 0 &&
+           input.getType() == output.getType();
+  });
+}
 
 /// Returns the loss that the end of `output` calls for, or "" if it may hold
 /// logits as well as numbers.
@@ -54,12 +76,19 @@ std::vector<TrainableOutput> trainableOutputsOf(ModuleOp module) {
     if (!nn::reachesWeight(result) || nn::shapeOf(result).empty())
       continue;
     std::string loss = evidentLossOf(result);
+    const bool isHead = llvm::is_contained(heads, i);
     outputs.push_back({nn::resultName(forward, i).str(),
-                       loss.empty() ? "mse" : loss, !loss.empty(),
-                       llvm::is_contained(heads, i),
+                       loss.empty() ? "mse" : loss, !loss.empty(), isHead,
                        nn::shapeOf(result).size() > 2 &&
-                           !softmaxAxisOf(result) && hasClassesLast(result)});
+                           !softmaxAxisOf(result) && hasClassesLast(result),
+                       !heads.empty() && !isHead && holdsState(result)});
   }
+  return outputs;
+}
+
+std::vector<TrainableOutput>
+withoutStates(std::vector<TrainableOutput> outputs) {
+  llvm::erase_if(outputs, std::mem_fn(&TrainableOutput::isState));
   return outputs;
 }
 
@@ -115,6 +144,8 @@ struct CommandTrial {
                  checkInputsHaveBatch(*model.module);
     if (!isImported)
       return;
+    batch = nn::batchOf(model.module->lookupSymbol<func::FuncOp>("forward"))
+                .value_or(0);
     loss = line.options.pipeline.loss;
     output = line.options.pipeline.output;
     hasTerms = !line.options.pipeline.lossTerms.empty();
@@ -130,6 +161,7 @@ struct CommandTrial {
   Words words;
   bool isImported = false, works = false, isEncoder = false;
   bool hasTerms = false, hasClassAxis = false;
+  int64_t batch = 0;
   nn::ImportReport report;
   std::vector<TrainableOutput> outputs;
   std::string loss, output, arrays;
@@ -158,9 +190,9 @@ std::vector<Words> lossesToTry(const CommandTrial &trial, StringRef chosen) {
   // An output without a loss drifts as the layers before it are trained.
   // Beside a single evident one, those that are no heads are states or
   // features.
+  std::vector<TrainableOutput> trained = withoutStates(trial.outputs);
   auto evident =
-      llvm::count_if(trial.outputs, std::mem_fn(&TrainableOutput::isEvident));
-  std::vector<TrainableOutput> trained = trial.outputs;
+      llvm::count_if(trained, std::mem_fn(&TrainableOutput::isEvident));
   if (evident == 1)
     llvm::erase_if(trained, [](const TrainableOutput &each) {
       return !each.isEvident && !each.isHead;
@@ -194,6 +226,13 @@ bool leavesOptimizerOpen(const ModelCommand &lint) {
          });
 }
 
+/// Returns a batch that gives each rank the same number of samples.
+std::string exampleBatch(const PipelineOptions &pipeline) {
+  constexpr int64_t kLeastBatch = 8;
+  return std::to_string(llvm::alignTo(
+      kLeastBatch, std::max<int64_t>(planner::ranksAskedFor(pipeline), 1)));
+}
+
 /// Collects the flags that make a command work, and tries each.
 class FlagSearch {
 public:
@@ -216,7 +255,7 @@ public:
   void completeImport(const frontend::ModelOptions &options) {
     if (!trial.isImported && trial.report.remedy.empty() &&
         options.import.batch == 0)
-      add({"--batch", "8"});
+      add({"--batch", exampleBatch(options.pipeline)});
     // A dimension shows that it is time only once all others have a size.
     for (int round = 0; round < 2 && !trial.report.exampleSizes.empty();
          ++round) {
@@ -240,6 +279,15 @@ public:
     completeClassAxis();
   }
 
+  /// Replaces the batch of a file if it leaves some rank without a sample.
+  void completeBatch(const frontend::ModelOptions &options) {
+    const int64_t own = trial.batch;
+    if (options.import.batch == 0 && own > 0 &&
+        own < planner::ranksAskedFor(options.pipeline) &&
+        addIfItWorks({"--batch", exampleBatch(options.pipeline)}))
+      replacedBatch = own;
+  }
+
   void completeClassAxis() {
     const auto output =
         llvm::find_if(trial.outputs, [&](const TrainableOutput &each) {
@@ -254,6 +302,8 @@ public:
   CommandTrial trial;
   /// The second has those of the flags whose sizes are only examples.
   Words added, examples;
+  /// The file's own batch if it was too small, else 0.
+  int64_t replacedBatch = 0;
 };
 
 std::string explain(const FlagSearch &search,
@@ -262,17 +312,21 @@ std::string explain(const FlagSearch &search,
   std::string text;
   llvm::raw_string_ostream os(text);
   os << "data        " << trial.arrays << '\n';
+  if (search.replacedBatch > 0)
+    os << "batch       the file's batch of " << search.replacedBatch
+       << " has no sample for each rank; put yours in --batch\n";
   if (llvm::is_contained(search.examples, "--shape"))
     os << "sizes       a layer runs along the file's first open dimension, so "
-          "that is time and not the batch; put your length in --shape\n";
+          "that is no batch, but a length such as time; put yours in --shape\n";
   if (llvm::is_contained(search.examples, "--dim"))
     os << "sizes       the file leaves them open; put those of your data in "
           "--dim\n";
   // A decoder also puts out the keys and values of all its layers.
   constexpr size_t kMostHeads = 4;
-  if (trial.outputs.size() > 1 && !trial.hasTerms)
+  const std::vector<TrainableOutput> labelled = withoutStates(trial.outputs);
+  if (labelled.size() > 1 && !trial.hasTerms)
     os << "outputs     each can have a loss and an array of its name, as in "
-       << commandOf(lossOfEach(ArrayRef(trial.outputs).take_front(kMostHeads)))
+       << commandOf(lossOfEach(ArrayRef(labelled).take_front(kMostHeads)))
        << '\n';
   if (options.hasLoss || !trial.report.task.empty())
     return text;
@@ -280,7 +334,7 @@ std::string explain(const FlagSearch &search,
       !trial.outputs.empty() && !trial.outputs.front().isEvident)
     os << "labels      are taken for classes; for numbers, add --loss mse, and "
           "for masks or other labels of 0 and 1 --loss bce\n";
-  else if (llvm::any_of(trial.outputs,
+  else if (llvm::any_of(labelled,
                         [](const auto &each) { return !each.isEvident; }))
     os << "labels      of mse are numbers; for masks or other labels of 0 and "
           "1, take bce in its place\n";
@@ -295,11 +349,17 @@ std::string explain(const FlagSearch &search,
 std::optional<Advice> findAdvice(const LintCommand &lint, const Words &words,
                                  bool isAccepted) {
   FlagSearch search(words);
-  // No flag of the import or the loss helps against a fault of a later phase.
-  if (search.trial.works && !isAccepted)
-    return std::nullopt;
+  const bool failsLater = search.trial.works && !isAccepted;
   search.completeImport(lint.options);
   search.completeLoss(lint.options);
+  // One who has chosen the splits may well divide a single sample.
+  const PipelineOptions &pipeline = lint.options.pipeline;
+  if (!isAccepted || (!pipeline.hasGrid() && pipeline.splits.empty() &&
+                      pipeline.planFile.empty()))
+    search.completeBatch(lint.options);
+  // No other flag of the import or the loss helps against a later phase.
+  if (failsLater && search.replacedBatch == 0)
+    return std::nullopt;
   if (!search.trial.works)
     return std::nullopt;
   Advice advice{search.added, search.trial.words, "",

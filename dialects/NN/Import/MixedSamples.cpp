@@ -5,13 +5,14 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Objects if the dimension that was taken for the batch is time.
+// Objects if the dimension that was taken for the batch holds no samples.
 //
 // The importer takes the first dynamic dimension of an input for the batch. In
 // a model of a single recording, such as a GRU over [time, 1, features], that
 // dimension is time. The model still imports, but training would feed it
 // shuffled samples as its time steps. The sign of this is a layer that combines
-// neighbouring elements along the supposed batch.
+// neighbouring elements along the supposed batch. In a graph network it is the
+// nodes, and the sign is a look-up of rows by the numbers in another input.
 //
 // Such a layer mixes nothing if its operand is the same for all samples. For
 // example, timm's csatv2 has an attention along the batch, but it reads a layer
@@ -43,6 +44,27 @@ static bool runsAlong(OpOperand &operand, int dim) {
     return product.getA().getDefiningOp<SoftmaxOp>() && map.dim >= 0 &&
            space.dims[map.dim].kind == DimKind::reduction;
   return map.kind != DimMap::direct && map.extent > 1;
+}
+
+/// True if the elements of `indices` are those of an input, in any order.
+static bool areGivenByData(Value indices) {
+  while (Operation *op = indices.getDefiningOp()) {
+    if (!isa<ReshapeOp, TransposeOp, SliceOp, BroadcastOp, CastOp, GatherOp,
+             ConcatOp>(op))
+      return false;
+    indices = op->getOperand(0);
+  }
+  return true;
+}
+
+/// True if the data choose among the samples of `operand`, as the edges of a
+/// graph do among its nodes. Indices that the model computes, such as those
+/// that sort a batch by length, may keep the samples apart.
+static bool isLookedUp(OpOperand &operand, const Factor &batch) {
+  auto gather = dyn_cast<GatherOp>(operand.getOwner());
+  return gather && operand.get() == gather.getTable() &&
+         batch.dim == int(gather.getAxis()) &&
+         areGivenByData(gather.getIndices());
 }
 
 /// True if `op` is x - mean(x) with means of single elements, and thus 0.
@@ -77,7 +99,8 @@ static Operation *findLayerAlongBatch(func::FuncOp function) {
         continue;
       ofData.insert(op.result_begin(), op.result_end());
       if (const std::optional<Factor> batch = batches.of(operand.get());
-          batch && runsAlong(operand, batch->dim))
+          batch &&
+          (runsAlong(operand, batch->dim) || isLookedUp(operand, *batch)))
         return &op;
     }
   }
@@ -98,11 +121,14 @@ void Importer::checkBatchHoldsSamples() {
   std::vector<std::string> flags;
   std::string advice;
   for (const DataInput &input : data.inputs) {
-    if (input.value || !input.batchAxis)
+    // Each sample has its own edges.
+    if (input.value || input.type.getRank() == 0 ||
+        (!input.batchAxis && !isa<GatherOp>(layer)))
       continue;
     SmallVector<int64_t> shape(input.type.getShape());
-    shape[*input.batchAxis] =
-        data.tracedBatch > 0 ? data.tracedBatch : kExampleSize;
+    if (input.batchAxis)
+      shape[*input.batchAxis] =
+          data.tracedBatch > 0 ? data.tracedBatch : kExampleSize;
     const std::string value = input.proto->name() + "=Nx" + shapeText(shape);
     flags.insert(flags.end(), {"--shape", value});
     advice += " --shape " + quote(value);
@@ -110,9 +136,13 @@ void Importer::checkBatchHoldsSamples() {
   report.exampleSizes = flags;
   report.objections.push_back(
       "layer " + quote(LayerName::of(layer->getLoc()).name) +
-      " runs along the dimension that is taken for the batch, so shuffled "
-      "samples would be its steps; if that dimension is time, give the length "
-      "of your samples as in" +
+      (isa<GatherOp>(layer)
+           ? " looks up rows along the dimension that is taken for the batch, "
+             "so it would mix shuffled samples; if that dimension holds the "
+             "nodes of a graph, give the sizes of one graph as in"
+           : " runs along the dimension that is taken for the batch, so "
+             "shuffled samples would be its steps; if that dimension is time, "
+             "give the length of your samples as in") +
       advice);
 }
 
