@@ -62,6 +62,17 @@ config.substitutions.append(
     ("%runtime-link",
      os.path.join(config.partita_binary_root, "lib", "PartitaRuntimeCpu.link"))
 )
+# Checks of passes are about operations, and locations would clutter them. A
+# test of the default calls %build/bin/partita-opt. The word after "partita" is
+# an argument of a script.
+config.substitutions.append(
+    (r"(?<![\w/.-])(?<!partita )partita-opt(?![\w/.-])",
+     "partita-opt --mlir-print-debuginfo=false")
+)
+# Equal programs may come from different flags, which the IR records.
+config.substitutions.append(
+    ("%no-request", "sed -E 's/partita.request = [{]([^{}]|[{][^{}]*[}])*[}], //'")
+)
 config.substitutions.append(("%mpirun", "mpirun --oversubscribe"))
 
 

@@ -9,6 +9,7 @@ partita_add_passes(Phases
   Registration.cpp
   SampleMixing.cpp
   Settings.cpp
+  StoredRequest.cpp
   TrainFlags.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPartition
        PartitaDirections PartitaOffload

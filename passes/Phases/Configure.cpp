@@ -179,7 +179,7 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
     noteSampleFlops(module);
     if (phaseOf(module) == Phase::train)
       noteSampleMixing(module);
-    // The machine may be new, and planned IR of version 0.1 has no budgets.
+    // The machine may be new.
     cost::updateDeviceBudgets(module);
     // No operation has changed, so none needs to be verified again.
     markAllAnalysesPreserved();

@@ -23,6 +23,7 @@
 #include "passes/Partition/Passes.h"
 #include "passes/Phases/Passes.h"
 #include "passes/Phases/PhaseFlags.h"
+#include "passes/Phases/StoredRequest.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Search/Passes.h"
 #include "passes/Recompute/Passes.h"
@@ -64,6 +65,9 @@ bool meansUnset(StringRef name, StringRef text) {
              name);
 }
 
+/// The request of partita-opt's input, or null if that has none.
+StoredRequest *sharedRequest = nullptr;
+
 /// Offers the declared options of a phase as those of a pass pipeline.
 class PhaseFlags : public mlir::detail::PassOptions {
 public:
@@ -85,14 +89,17 @@ public:
     }
   }
 
-  /// Applies the switches, whose last occurrence decides, and returns all.
-  const PipelineOptions &finish() {
+  /// Applies the switches, whose last occurrence decides, and what the shared
+  /// request adds.
+  void finish() {
     for (auto [option, isOn] : switches)
       if (isOn)
-        option->set("");
-    return values;
+        apply(*option, "");
+    if (sharedRequest)
+      exchangeWith(*sharedRequest);
   }
 
+  PipelineOptions values;
   /// What is wrong with the values of options.
   std::vector<std::string> faults;
 
@@ -101,32 +108,60 @@ private:
     return StringRef(option.name).ltrim('-');
   }
 
+  std::string apply(const CommandLine::Option &option,
+                    const std::string &text) {
+    // The driver, which reads the request later, does not have these.
+    if (option.name == "--gpus")
+      return set(*declared.find("--target"), text == "on" ? "cuda" : "cpu");
+    if (lastPhaseOf(option.name) &&
+        !llvm::is_contained<StringRef>({"finalists", "verify-all",
+                                        "link-bytes-per-second",
+                                        "link-latency"},
+                                       nameOf(option)))
+      given.add(option, text);
+    return option.apply(text);
+  }
+
+  void exchangeWith(StoredRequest &request) {
+    // An option that is turned off or unset leaves the request.
+    for (const std::string &name : mentioned)
+      request.flags.erase(name);
+    for (const CommandLine::Option &option : declared.allOptions())
+      if (request.flags.contains(option.name))
+        if (std::string fault = request.applyTo(option); !fault.empty())
+          faults.push_back(fault);
+    request.overrideWith(given);
+  }
+
   /// Converts MLIR's spellings of values to the driver's.
   std::string set(const CommandLine::Option &option, const std::string &text) {
+    mentioned.push_back(option.name);
     if (option.value.empty() || option.value == "on|off") {
       std::optional<bool> isOn = parseBoolean(text);
       if (!isOn)
         return "found '" + text + "', expected on, off, true or false";
       if (!option.value.empty())
-        return option.apply(*isOn ? "on" : "off");
+        return apply(option, *isOn ? "on" : "off");
       switches[&option] = *isOn;
       return "";
     }
     // The setters of these options store the value although they refuse it.
     if (meansUnset(nameOf(option), text)) {
       option.set(text);
+      given.flags.erase(option.name);
       return "";
     }
     // MLIR's integers may have the prefix of another base, as in 0x100.
     int64_t number = 0;
     bool isInteger = option.value == "N" || option.value == "BYTES";
-    return option.apply(isInteger && !StringRef(text).getAsInteger(0, number)
-                            ? std::to_string(number)
-                            : text);
+    return apply(option, isInteger && !StringRef(text).getAsInteger(0, number)
+                             ? std::to_string(number)
+                             : text);
   }
 
-  PipelineOptions values;
   CommandLine declared{"", "", ""};
+  StoredRequest given;
+  std::vector<std::string> mentioned;
   std::map<const CommandLine::Option *, bool> switches;
   std::vector<std::unique_ptr<Option<std::string>>> flags;
 };
@@ -139,15 +174,20 @@ void registerPhase(Phase phase) {
         PhaseFlags flags(phase);
         if (failed(flags.parseFromString(text)))
           return failure();
+        flags.finish();
         if (!flags.faults.empty())
           return onError(llvm::join(flags.faults, "; "));
-        addPhase(manager, phase, flags.finish());
+        addPhase(manager, phase, flags.values);
         return success();
       },
       [phase](auto describe) { describe(PhaseFlags(phase)); });
 }
 
 } // namespace
+
+void partita::shareWithPipelines(StoredRequest &request) {
+  sharedRequest = &request;
+}
 
 void partita::registerAllPartitaDialects(DialectRegistry &registry) {
   registry.insert<func::FuncDialect, arith::ArithDialect, math::MathDialect,

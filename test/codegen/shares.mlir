@@ -49,11 +49,11 @@
 module attributes {dist.grid = #dist.grid<data = 2>, partita.batch = 2 : i64} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 65536 : i64}
   func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
-    %w = spmd.buffer bucket "parameters of bucket 0" at 0 : memref<40xf32>
-    %g = spmd.buffer bucket "gradients of bucket 0" at 512 : memref<40xf32>
-    %m = spmd.buffer bucket "momentum of bucket 0" at 1024 : memref<40xf32>
-    %v = spmd.buffer bucket "parameters of bucket 1" at 1536 : memref<40xf32>
-    %h = spmd.buffer bucket "gradients of bucket 1" at 2048 : memref<40xf32>
+    %w = spmd.buffer bucket "parameters of bucket 0" at 0 {bucket = #spmd.bucket<number = 0, holds = parameters>} : memref<40xf32>
+    %g = spmd.buffer bucket "gradients of bucket 0" at 512 {bucket = #spmd.bucket<number = 0, holds = gradients>} : memref<40xf32>
+    %m = spmd.buffer bucket "momentum of bucket 0" at 1024 {bucket = #spmd.bucket<number = 0, holds = state, state = "momentum">} : memref<40xf32>
+    %v = spmd.buffer bucket "parameters of bucket 1" at 1536 {bucket = #spmd.bucket<number = 1, holds = parameters>} : memref<40xf32>
+    %h = spmd.buffer bucket "gradients of bucket 1" at 2048 {bucket = #spmd.bucket<number = 1, holds = gradients>} : memref<40xf32>
     %loss = spmd.buffer result "loss" at 4096 of tensor<f32> {layout = #dist.layout<[]>} : memref<f32>
     spmd.wait 0 on compute {previous}
     spmd.launch "nn.reduce" on compute(%w) -> (%loss) {axes = array<i64: 0>, kind = #nn<kind sum>} : (memref<40xf32>) -> (memref<f32>)

@@ -128,8 +128,9 @@ class Subject:
             run("partita", *schedule, *reread, "-o", "planned.mlir")
         except (AssertionError, RuntimeError) as error:
             return str(error)
+        request = r"partita\.request = \{([^{}]|\{[^{}]*\})*\}"
         direct, planned = (
-            Path(name).read_text().splitlines()
+            re.sub(request, "", Path(name).read_text()).splitlines()
             for name in ("direct.mlir", "planned.mlir")
         )
         for one, other in zip_longest(direct, planned):

@@ -34,15 +34,13 @@ def check(partita, partita_opt, model, workdir, options):
     subprocess.run(
         command + ["--save-temps", ir, "--quiet"] + options, check=True
     )
-    # What only the import understands; the rest shapes later phases, too.
-    ranks = options[options.index("--ranks") :][:2] if "--ranks" in options else []
     for phase in PHASES:
         path = os.path.join(ir, phase + ".mlir")
         text = read(path)
         if len(text) > LARGEST_TEXT:
             sys.exit(f"{path} has {len(text)} bytes")
         subprocess.run(
-            [partita_opt, "--mlir-print-debuginfo", path, "-o", again],
+            [partita_opt, path, "-o", again],
             check=True,
         )
         if read(again) != text:
@@ -50,8 +48,7 @@ def check(partita, partita_opt, model, workdir, options):
         if phase == PHASES[-1]:
             break
         subprocess.run(
-            [partita, "compile", path, "--emit=schedule", "-o", again, "--quiet"]
-            + ranks,
+            [partita, "compile", path, "--emit=schedule", "-o", again, "--quiet"],
             check=True,
         )
         if read(again) != read(last):

@@ -80,18 +80,6 @@ def any_program():
     return planned_program() if Path("plan.json").exists() else compiled()
 
 
-def stored_ir():
-    """The arguments that compile the IR of each phase."""
-    paths = sorted(Path("ir").glob("*.mlir"))
-    assert len(paths) == 5, paths
-    for path in paths:
-        # The IR refers to the model beside it.
-        yield [
-            shutil.copy(path, "."),
-            *(OPTIMIZER if path.stem.endswith("import") else []),
-        ]
-
-
 def check_plan():
     expect_released_metrics(planned_program())
 
@@ -141,33 +129,11 @@ def check_certificate():
     assert "proved" in run("partita", "check", "train.src/certificate.json")
 
 
-def check_ir_lowers():
-    for arguments in stored_ir():
-        run("partita", "compile", *arguments, "--emit=source", "-o", "lowered")
-        assert "proved" in run("partita", "check", "lowered/certificate.json")
-        shutil.rmtree("lowered")
-
-
-def check_ir_trains():
-    for arguments in stored_ir():
-        run("partita", "compile", *arguments, "-o", "resumed")
-        expect_released_metrics("./resumed")
-
-
 def check_source():
     run("cmake", "-S", "train.src", "-B", "built", f"-DPARTITA_RUNTIME={BUILD}")
     run("cmake", "--build", "built")
     shutil.copy("built/train", "train")
     expect_released_metrics("./train")
-
-
-def check_trace():
-    """Needs the program that check_source has built."""
-    run("./train", "--data", "data", "--steps", "4", "--trace", "trace.json")
-    report = ["report", "trace.json", "train.src", "--machine", "machine.yaml"]
-    run("partita", *report, "--json", "report.json")
-    calls = json.loads(Path("report.json").read_text())["calls"]
-    assert calls and all(call["seconds_measured"] > 0 for call in calls), calls
 
 
 def expect_resumption(
@@ -237,11 +203,6 @@ def check_small_state():
     expect_resumption(program, "small-checkpoint", "small.jsonl", 2, 5e-3)
 
 
-def check_halos():
-    run("partita", "compile", "halos.mlir", "-o", "halos")
-    expect_released_metrics("./halos")
-
-
 def check_run_directory():
     flags = "--config lenet5.run/config.yaml --steps 3 --cache-dir cache"
     said = subprocess.check_output(
@@ -267,12 +228,6 @@ def check_average():
     np.testing.assert_allclose(
         np.load("today.npy"), np.load("ema.npy"), atol=1e-4
     )
-
-
-def check_remap():
-    run("partita", "compile", "remap.mlir", "-o", "remap")
-    run("./remap", "--data", "data", "--epochs", "3", "--metrics", "remapped")
-    expect_same_losses("remapped", "remap.jsonl")
 
 
 def check_muon():

@@ -159,6 +159,7 @@ def compile_text(tool, text, propagate, extra=()):
         file.flush()
         run = subprocess.run(
             [tool, file.name, "-split-input-file", "-mlir-disable-threading",
+             "-mlir-print-debuginfo=false",
              *(PLAN if propagate else []), *PARTITION, *extra],
             capture_output=True, text=True, check=False)
     if run.returncode < 0:

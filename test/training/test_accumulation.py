@@ -491,4 +491,4 @@ def test_refusals(h):
     expect_text(h.lower("--micro-batch 3", status=1), "one value per channel")
     run("partita", "compile", "model.onnx", "--emit=plan", "-o", "plan.mlir")
     said = run("partita", "lint", "plan.mlir", "--micro-batch", 4, status=1)
-    expect_text(said, "planned without this --micro-batch")
+    expect_text(said, "has been through phase plan without --micro-batch")

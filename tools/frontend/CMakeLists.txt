@@ -1,5 +1,6 @@
 partita_add_library(PartitaFrontend
   Diagnostics.cpp
+  IrFile.cpp
   LossChoice.cpp
   Model.cpp
   ModelFlags.cpp

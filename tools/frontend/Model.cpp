@@ -7,14 +7,12 @@
 
 #include "tools/frontend/Model.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/Upgrade.h"
-#include "mlir/Parser/Parser.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Phases/PinnedRewrites.h"
 #include "passes/Simplify/KeptLayers.h"
+#include "tools/frontend/IrFile.h"
 #include "tools/frontend/LossChoice.h"
 #include "tools/frontend/Workload.h"
-#include "llvm/Support/FileSystem.h"
 
 using namespace mlir;
 
@@ -30,7 +28,7 @@ std::string checkPlanOptions(const PipelineOptions &pipeline) {
             plan::parseGrid(pipeline.grid, pipeline.ranks).takeError())
       return "option --grid: " + toString(std::move(error));
   if (!pipeline.splits.empty() && !pipeline.hasGrid() &&
-      pipeline.planFile.empty() && pipeline.ranks == 0 &&
+      pipeline.planFile.empty() && pipeline.ranks == 0 && !pipeline.machine &&
       pipeline.search != planner::SearchMode::on)
     return "--split needs a grid to split over; give --grid such as pr=2,pc=2, "
            "--ranks N with the one axis 'data', or --search on";
@@ -125,23 +123,7 @@ static Model readFile(MLIRContext &context, StringRef path,
       dropOtherProfiles(*options.pipeline.machine, model.workload);
     return model;
   }
-  if (!llvm::sys::fs::exists(path)) {
-    emitError(FileLineColLoc::get(&context, path, 0, 0))
-        << "there is no such file";
-    return model;
-  }
-  model.module = parseSourceFile<ModuleOp>(path, ParserConfig(&context));
-  if (!model.module)
-    return model;
-  upgradeModule(*model.module);
-  const std::vector<int64_t> &sizes = options.pipeline.microBatch;
-  if (!sizes.empty() && phaseOf(*model.module) >= Phase::plan &&
-      dist::PlanSettings::of(*model.module).microBatch != sizes) {
-    emitError(FileLineColLoc::get(&context, path, 0, 0))
-        << "was planned without this --micro-batch; start from the model or "
-           "from the IR of --emit=train";
-    model.module = nullptr;
-  }
+  model.module = readIrFile(context, path);
   if (!model.module || options.pipeline.machine)
     return model;
   if (llvm::Error error =

@@ -19,7 +19,6 @@
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/Entries.h"
-#include "dialects/Upgrade.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Dialect/Math/IR/Math.h"
@@ -90,11 +89,9 @@ static LogicalResult translate(std::unique_ptr<llvm::MemoryBuffer> buffer,
   options.cpuArch = cpuArch;
   OwningOpRef<ModuleOp> module = parseSourceFile<ModuleOp>(sources, &context);
   LogicalResult result = failure();
-  if (module && succeeded(spmd::verifyIsWholeProgram(*module))) {
-    upgradeModule(*module);
+  if (module && succeeded(spmd::verifyIsWholeProgram(*module)))
     result = printSource ? codegen::printProgram(*module, options, os)
                          : codegen::emitProgram(*module, options, folder);
-  }
   return verifier ? verifier->verify() : result;
 }
 

@@ -31,6 +31,7 @@ partita_add_tool(partita
   Simulate.cpp
   SlowPaths.cpp
   Status.cpp
+  StoredFlags.cpp
   Train.cpp
   UnfusedLayers.cpp
   partita.cpp

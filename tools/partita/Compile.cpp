@@ -12,6 +12,7 @@
 #include "Compile.h"
 #include "AttentionAdvice.h"
 #include "GpuTarget.h"
+#include "StoredFlags.h"
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Program/EmitProgram.h"
 #include "codegen/Program/FileDigests.h"
@@ -189,6 +190,11 @@ int Compilation::run(const frontend::Model &model, FurtherShapes &further) {
   // Passes read small weights, so those of stored IR are checked before them.
   if (frontend::isIrFile(input) && failed(codegen::verifyFileDigests(module)))
     return kFailure;
+  if (!inheritedFlags.empty())
+    say() << "stored    " << llvm::join(inheritedFlags, " ") << '\n';
+  recordRequest(*this, module);
+  for (const FurtherShape &each : further.all())
+    recordRequest(*this, *each.module);
   bool writesIr =
       !saveTemps.empty() || (last != Phase::source && emit == phaseName(last));
   codegen::recordFileDigests(module, writesIr ? codegen::LinkedBytes::all
@@ -330,6 +336,7 @@ bool Compilation::advance(Phase phase) {
     return false;
   }
   if (phase == Phase::plan) {
+    recordRequest(*this, module);
     planJson = planAsJson(module);
     for (const std::string &line : describeStages(module))
       say() << "pipeline  " << line << '\n';

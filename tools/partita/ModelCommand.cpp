@@ -7,7 +7,9 @@
 
 #include "ModelCommand.h"
 #include "AttentionAdvice.h"
+#include "StoredFlags.h"
 #include "codegen/Program/LinkedLibraries.h"
+#include "dialects/Partita/PartitaDialect.h"
 #include "passes/Analysis/Cost/PlannedCudnn.h"
 #include "passes/Phases/PhaseFlags.h"
 #include "passes/Train/RuleText.h"
@@ -154,6 +156,14 @@ void ModelCommand::planForLinkedCudnn() const {
 }
 
 std::string ModelCommand::check() const {
+  const std::string conflict = findConflict();
+  if (conflict.empty() || inheritedFlags.empty())
+    return conflict;
+  return conflict + "; the IR's '" + kRequestAttr.str() + "' adds " +
+         llvm::join(inheritedFlags, " ");
+}
+
+std::string ModelCommand::findConflict() const {
   const PipelineOptions &pipeline = options.pipeline;
   if (machines.size() > 1 && !comparesMachines)
     return "--machine names " + std::to_string(machines.size()) +
@@ -233,6 +243,10 @@ std::optional<int> ModelCommand::parseWithModel(const Words &words) {
 
 std::optional<int> ModelCommand::parse(const Words &words) {
   std::optional<int> code = Command::parse(words);
+  if (!code && operands.size() == operandsBeforeModel + 1 &&
+      frontend::isIrFile(operands.back()) &&
+      !adoptRequest(*this, operands.back()))
+    return kFailure;
   completeMachines();
   return code;
 }

@@ -26,7 +26,8 @@ struct ModelCommand : Command {
   /// Prices launches for the cuDNN that programs link, unless --cudnn is given.
   void planForLinkedCudnn() const;
 
-  /// Parses the words and calls `completeMachines`.
+  /// Parses the words, adds the flags of stored IR, and calls
+  /// `completeMachines`.
   std::optional<int> parse(const Words &words);
   /// Leaves the devices of --machine the memory that a program for --target can
   /// use, and gives the first machine to `options` and the target to `build`.
@@ -67,8 +68,14 @@ struct ModelCommand : Command {
   bool isReserved = false;
   /// Allows several machines, and leaves the grid to be checked for each.
   bool comparesMachines = false;
+  /// The flags that stored IR has added for the phases to come, as they are
+  /// written.
+  Words inheritedFlags;
   /// Says why --attention auto has become fast, or is "".
   std::string attentionChoice;
+
+private:
+  std::string findConflict() const;
 };
 
 } // namespace partita::driver

@@ -196,6 +196,8 @@ std::string completeOptions(const Command &line, Compilation &compiler,
   for (const launch::Flag &flag : training.programFlags)
     if (flag.name == "--seed" || flag.name == "--quiet")
       compiler.parseSilently({flag.word()});
+  for (const launch::Flag &flag : training.compileFlags)
+    compiler.givenOptions.emplace_back(flag.name, flag.value);
   compiler.operands = line.operands;
   compiler.completeMachines();
   compiler.options.pipeline.mustLearn =

@@ -45,37 +45,4 @@ void PassBuilder::notifyOperationInserted(Operation *op, InsertPoint) {
     setPass(op, pass);
 }
 
-/// True if `op` computes the loss, which a function returns or adds to sum 0.
-static bool computesLoss(Operation &op) {
-  auto sum = dyn_cast<AccumulateOp>(op);
-  return (sum && sum.getId() == 0) ||
-         llvm::is_contained(op.getUsers(), &op.getBlock()->back());
-}
-
-void upgradePasses(ModuleOp module) {
-  bool isTraining = false, isMarked = false;
-  module.walk([&](Operation *op) {
-    isTraining |= isUpdate(op) || isa<AccumulateOp>(op);
-    isMarked |= op->hasAttr(kPassAttr);
-  });
-  if (!isTraining || isMarked)
-    return;
-  for (auto function : module.getOps<FunctionOpInterface>()) {
-    if (function.isExternal())
-      continue;
-    Block &body = function.front();
-    StringRef name = function.getName();
-    bool isAfterLoss =
-        (name.starts_with("step") || name.starts_with("accumulate")) &&
-        llvm::any_of(body, computesLoss);
-    for (Operation &op : llvm::reverse(body.without_terminator())) {
-      isAfterLoss = isAfterLoss && !computesLoss(op);
-      if (isUpdate(&op))
-        setPass(&op, Pass::update);
-      else if (isAfterLoss)
-        setPass(&op, Pass::backward);
-    }
-  }
-}
-
 } // namespace partita::nn

@@ -20,7 +20,6 @@ partita_add_library(PartitaSPMD
   SPMDDialect.cpp
   ScheduleVerifiers.cpp
   StepOrder.cpp
-  Upgrade.cpp
   Verifiers.cpp
   LINK PartitaDist
   DEPENDS PartitaSPMDIncGen PartitaDistIncGen)

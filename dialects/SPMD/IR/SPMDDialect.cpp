@@ -12,7 +12,6 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/SPMD/IR/Offload.h"
-#include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/DialectImplementation.h"
 #include "llvm/ADT/TypeSwitch.h"
@@ -115,7 +114,7 @@ static void printOptionalChannel(OpAsmPrinter &printer, Operation *,
     printer << ' ' << channel.getInt();
 }
 
-/// The check that `attr-dict` makes, after the upgrade of old attributes.
+/// The check that `attr-dict` makes.
 template <typename OpT>
 static ParseResult checkParsed(OpAsmParser &parser, NamedAttrList &attributes) {
   return OperationName(OpT::getOperationName(), parser.getContext())
@@ -169,23 +168,15 @@ static void printLaunchAttributes(OpAsmPrinter &printer, LaunchOp op,
 #define GET_OP_CLASSES
 #include "dialects/SPMD/IR/SPMDOps.cpp.inc"
 
-/// Dialect::addOperations, with the upgrade for the operations that need it.
-template <typename... Ops> static void registerOperations(Dialect &dialect) {
-  (RegisteredOperationName::insert<
-       std::conditional_t<llvm::is_one_of<Ops, LaunchOp, CommunicateOp>::value,
-                          Upgrading<Ops>, Ops>>(dialect),
-   ...);
-}
-
 void SPMDDialect::initialize() {
   addAttributes<
 #define GET_ATTRDEF_LIST
 #include "dialects/SPMD/IR/SPMDAttrs.cpp.inc"
       >();
-  registerOperations<
+  addOperations<
 #define GET_OP_LIST
 #include "dialects/SPMD/IR/SPMDOps.cpp.inc"
-      >(*this);
+      >();
 }
 
 void BufferOp::build(OpBuilder &builder, OperationState &state, Type type,
@@ -257,9 +248,7 @@ ClassOp partita::spmd::classOf(func::FuncOp function) {
 }
 
 std::optional<Phase> partita::spmd::phaseOf(func::FuncOp function) {
-  // The parser of func.func is not ours, so that old text is upgraded here.
-  auto phase = dyn_cast_or_null<PhaseAttr>(
-      upgradeAttribute(kPhaseAttr, function->getAttr(kPhaseAttr)));
+  auto phase = function->getAttrOfType<PhaseAttr>(kPhaseAttr);
   return phase ? std::optional(phase.getValue()) : std::nullopt;
 }
 

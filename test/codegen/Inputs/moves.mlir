@@ -21,6 +21,11 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
       = dense<0.0> : tensor<2x1x3x3xf32>
   nn.variable @fc.weight.momentum optimizer : tensor<84x5xf32>
       = dense<0.0> : tensor<84x5xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<4x1x4x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>},
       %y: tensor<4xi64> {nn.name = "labels", nn.label, nn.limit = 5 : i64, dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xi64>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
@@ -39,24 +44,24 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
     %ce = nn.cross_entropy %o, %ys {axis = 1 : i64} : tensor<2x5xf32>, tensor<2xi64> loc("loss")
     %l = nn.reduce sum %ce {axes = array<i64: 0>, scale = 2.5e-01 : f64} : tensor<2xf32> loc("loss")
     %loss = spmd.all_reduce sum %l over ["row"] : tensor<f32> loc("loss")
-    %do = nn.cross_entropy_grad %o, %ys {axis = 1 : i64, scale = 2.5e-01 : f64} : tensor<2x5xf32>, tensor<2xi64> loc("fc")
-    %gv = nn.matmul %f, %do {transpose_a} : tensor<2x84xf32>, tensor<2x5xf32> loc("fc")
-    %gvs = spmd.reduce_scatter %gv over ["row"] from #dist.layout<[[], []], partial sum [row]> to #dist.layout<[[], [row]]> of tensor<84x5xf32> : tensor<84x5xf32> -> tensor<84x3xf32> loc("fc")
-    nn.sgd @fc.weight state @fc.weight.momentum, %gvs {momentum = 9.0e-01 : f64} : tensor<84x3xf32>
-    %df = nn.matmul %do, %vw {transpose_b} : tensor<2x5xf32>, tensor<84x5xf32> loc("fc")
-    %drs = nn.reshape %df : tensor<2x84xf32> -> tensor<2x2x7x6xf32> loc("fc")
-    %dr = spmd.all_to_all %drs over ["row"] from #dist.layout<[[row], [], [], []]> to #dist.layout<[[], [], [row] at [0:2, 2:7], []]> of tensor<4x2x7x6xf32> : tensor<2x2x7x6xf32> -> tensor<4x2x2x6xf32> loc("relu1")
-    %dcm = nn.fused(%r, %dr : tensor<4x2x2x6xf32>, tensor<4x2x2x6xf32>) -> tensor<4x2x2x6xf32> {
+    %do = nn.cross_entropy_grad %o, %ys {axis = 1 : i64, scale = 2.5e-01 : f64, nn.pass = #nn.pass<backward>} : tensor<2x5xf32>, tensor<2xi64> loc("fc")
+    %gv = nn.matmul %f, %do {transpose_a, nn.pass = #nn.pass<backward>} : tensor<2x84xf32>, tensor<2x5xf32> loc("fc")
+    %gvs = spmd.reduce_scatter %gv over ["row"] from #dist.layout<[[], []], partial sum [row]> to #dist.layout<[[], [row]]> of tensor<84x5xf32> {nn.pass = #nn.pass<backward>} : tensor<84x5xf32> -> tensor<84x3xf32> loc("fc")
+    nn.sgd @fc.weight state @fc.weight.momentum, %gvs {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<84x3xf32>
+    %df = nn.matmul %do, %vw {transpose_b, nn.pass = #nn.pass<backward>} : tensor<2x5xf32>, tensor<84x5xf32> loc("fc")
+    %drs = nn.reshape %df {nn.pass = #nn.pass<backward>} : tensor<2x84xf32> -> tensor<2x2x7x6xf32> loc("fc")
+    %dr = spmd.all_to_all %drs over ["row"] from #dist.layout<[[row], [], [], []]> to #dist.layout<[[], [], [row] at [0:2, 2:7], []]> of tensor<4x2x7x6xf32> {nn.pass = #nn.pass<backward>} : tensor<2x2x7x6xf32> -> tensor<4x2x2x6xf32> loc("relu1")
+    %dcm = nn.fused(%r, %dr : tensor<4x2x2x6xf32>, tensor<4x2x2x6xf32>) {nn.pass = #nn.pass<backward>} -> tensor<4x2x2x6xf32> {
     ^bb0(%a: f32, %b: f32):
       %z = arith.constant 0.0 : f32
       %p = arith.cmpf ogt, %a, %z : f32
       %q = arith.select %p, %b, %z : f32
       nn.yield %q : f32
     } loc("relu1")
-    %dc = spmd.exchange %dcm over ["row"] from #dist.layout<[[], [], [row] at [0:2, 2:7], []]> to #dist.layout<[[], [], [row], []]> of tensor<4x2x7x6xf32> : tensor<4x2x2x6xf32> -> tensor<4x2x4x6xf32> loc("conv1")
-    %gw = nn.conv_filter_grad %xh, %dc {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 0, 1>, groups = 1 : i64} : tensor<4x1x5x6xf32>, tensor<4x2x4x6xf32> -> tensor<2x1x3x3xf32> loc("conv1")
-    %gws = spmd.all_reduce sum %gw over ["row"] : tensor<2x1x3x3xf32> loc("conv1")
-    nn.sgd @conv1.weight state @conv1.weight.momentum, %gws {momentum = 9.0e-01 : f64} : tensor<2x1x3x3xf32>
+    %dc = spmd.exchange %dcm over ["row"] from #dist.layout<[[], [], [row] at [0:2, 2:7], []]> to #dist.layout<[[], [], [row], []]> of tensor<4x2x7x6xf32> {nn.pass = #nn.pass<backward>} : tensor<4x2x2x6xf32> -> tensor<4x2x4x6xf32> loc("conv1")
+    %gw = nn.conv_filter_grad %xh, %dc {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 0, 1>, groups = 1 : i64, nn.pass = #nn.pass<backward>} : tensor<4x1x5x6xf32>, tensor<4x2x4x6xf32> -> tensor<2x1x3x3xf32> loc("conv1")
+    %gws = spmd.all_reduce sum %gw over ["row"] {nn.pass = #nn.pass<backward>} : tensor<2x1x3x3xf32> loc("conv1")
+    nn.sgd @conv1.weight state @conv1.weight.momentum, %gws {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<2x1x3x3xf32>
     return %loss : tensor<f32>
   }
   func.func @eval_c0(%x: tensor<4x1x4x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>},
@@ -94,6 +99,11 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
     %o = nn.matmul %f, %vw : tensor<2x84xf32>, tensor<84x5xf32> loc("fc")
     return %o : tensor<2x5xf32>
   }
+  spmd.schedule @c1 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c1(%x: tensor<4x1x3x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>},
       %y: tensor<4xi64> {nn.name = "labels", nn.label, nn.limit = 5 : i64, dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xi64>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
@@ -112,24 +122,24 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
     %ce = nn.cross_entropy %o, %ys {axis = 1 : i64} : tensor<2x5xf32>, tensor<2xi64> loc("loss")
     %l = nn.reduce sum %ce {axes = array<i64: 0>, scale = 2.5e-01 : f64} : tensor<2xf32> loc("loss")
     %loss = spmd.all_reduce sum %l over ["row"] : tensor<f32> loc("loss")
-    %do = nn.cross_entropy_grad %o, %ys {axis = 1 : i64, scale = 2.5e-01 : f64} : tensor<2x5xf32>, tensor<2xi64> loc("fc")
-    %gv = nn.matmul %f, %do {transpose_a} : tensor<2x84xf32>, tensor<2x5xf32> loc("fc")
-    %gvs = spmd.reduce_scatter %gv over ["row"] from #dist.layout<[[], []], partial sum [row]> to #dist.layout<[[], [row]]> of tensor<84x5xf32> : tensor<84x5xf32> -> tensor<84x2xf32> loc("fc")
-    nn.sgd @fc.weight state @fc.weight.momentum, %gvs {momentum = 9.0e-01 : f64} : tensor<84x2xf32>
-    %df = nn.matmul %do, %vw {transpose_b} : tensor<2x5xf32>, tensor<84x5xf32> loc("fc")
-    %drs = nn.reshape %df : tensor<2x84xf32> -> tensor<2x2x7x6xf32> loc("fc")
-    %dr = spmd.all_to_all %drs over ["row"] from #dist.layout<[[row], [], [], []]> to #dist.layout<[[], [], [row] at [0:2, 2:7], []]> of tensor<4x2x7x6xf32> : tensor<2x2x7x6xf32> -> tensor<4x2x5x6xf32> loc("relu1")
-    %dcm = nn.fused(%r, %dr : tensor<4x2x5x6xf32>, tensor<4x2x5x6xf32>) -> tensor<4x2x5x6xf32> {
+    %do = nn.cross_entropy_grad %o, %ys {axis = 1 : i64, scale = 2.5e-01 : f64, nn.pass = #nn.pass<backward>} : tensor<2x5xf32>, tensor<2xi64> loc("fc")
+    %gv = nn.matmul %f, %do {transpose_a, nn.pass = #nn.pass<backward>} : tensor<2x84xf32>, tensor<2x5xf32> loc("fc")
+    %gvs = spmd.reduce_scatter %gv over ["row"] from #dist.layout<[[], []], partial sum [row]> to #dist.layout<[[], [row]]> of tensor<84x5xf32> {nn.pass = #nn.pass<backward>} : tensor<84x5xf32> -> tensor<84x2xf32> loc("fc")
+    nn.sgd @fc.weight state @fc.weight.momentum, %gvs {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<84x2xf32>
+    %df = nn.matmul %do, %vw {transpose_b, nn.pass = #nn.pass<backward>} : tensor<2x5xf32>, tensor<84x5xf32> loc("fc")
+    %drs = nn.reshape %df {nn.pass = #nn.pass<backward>} : tensor<2x84xf32> -> tensor<2x2x7x6xf32> loc("fc")
+    %dr = spmd.all_to_all %drs over ["row"] from #dist.layout<[[row], [], [], []]> to #dist.layout<[[], [], [row] at [0:2, 2:7], []]> of tensor<4x2x7x6xf32> {nn.pass = #nn.pass<backward>} : tensor<2x2x7x6xf32> -> tensor<4x2x5x6xf32> loc("relu1")
+    %dcm = nn.fused(%r, %dr : tensor<4x2x5x6xf32>, tensor<4x2x5x6xf32>) {nn.pass = #nn.pass<backward>} -> tensor<4x2x5x6xf32> {
     ^bb0(%a: f32, %b: f32):
       %z = arith.constant 0.0 : f32
       %p = arith.cmpf ogt, %a, %z : f32
       %q = arith.select %p, %b, %z : f32
       nn.yield %q : f32
     } loc("relu1")
-    %dc = spmd.exchange %dcm over ["row"] from #dist.layout<[[], [], [row] at [0:2, 2:7], []]> to #dist.layout<[[], [], [row], []]> of tensor<4x2x7x6xf32> : tensor<4x2x5x6xf32> -> tensor<4x2x3x6xf32> loc("conv1")
-    %gw = nn.conv_filter_grad %xh, %dc {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 1, 1, 1>, groups = 1 : i64} : tensor<4x1x4x6xf32>, tensor<4x2x3x6xf32> -> tensor<2x1x3x3xf32> loc("conv1")
-    %gws = spmd.all_reduce sum %gw over ["row"] : tensor<2x1x3x3xf32> loc("conv1")
-    nn.sgd @conv1.weight state @conv1.weight.momentum, %gws {momentum = 9.0e-01 : f64} : tensor<2x1x3x3xf32>
+    %dc = spmd.exchange %dcm over ["row"] from #dist.layout<[[], [], [row] at [0:2, 2:7], []]> to #dist.layout<[[], [], [row], []]> of tensor<4x2x7x6xf32> {nn.pass = #nn.pass<backward>} : tensor<4x2x5x6xf32> -> tensor<4x2x3x6xf32> loc("conv1")
+    %gw = nn.conv_filter_grad %xh, %dc {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 1, 1, 1>, groups = 1 : i64, nn.pass = #nn.pass<backward>} : tensor<4x1x4x6xf32>, tensor<4x2x3x6xf32> -> tensor<2x1x3x3xf32> loc("conv1")
+    %gws = spmd.all_reduce sum %gw over ["row"] {nn.pass = #nn.pass<backward>} : tensor<2x1x3x3xf32> loc("conv1")
+    nn.sgd @conv1.weight state @conv1.weight.momentum, %gws {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<2x1x3x3xf32>
     return %loss : tensor<f32>
   }
   func.func @eval_c1(%x: tensor<4x1x3x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>},

@@ -154,8 +154,8 @@ module attributes {dist.grid = #dist.grid<data = 4>} {
     %y = nn.matmul %x, %w {dist.split = #dist.split<m = [data]>, transpose_b} : tensor<2x4xf32>, tensor<3x4xf32>
     %l = nn.reduce sum %y {axes = array<i64: 0, 1>, dist.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     %m = nn.reduce max %y {axes = array<i64: 0, 1>, dist.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
-    %g = nn.matmul %y, %x {dist.split = #dist.split<k = [data]>, transpose_a} : tensor<2x3xf32>, tensor<2x4xf32>
-    nn.sgd @w, %g : tensor<3x4xf32>
+    %g = nn.matmul %y, %x {dist.split = #dist.split<k = [data]>, transpose_a, nn.pass = #nn.pass<backward>} : tensor<2x3xf32>, tensor<2x4xf32>
+    nn.sgd @w, %g {nn.pass = #nn.pass<update>} : tensor<3x4xf32>
     return %m, %l : tensor<f32>, tensor<f32>
   }
 }
@@ -278,7 +278,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     %c = nn.matmul %y, %y {dist.split = #dist.split<k = [data]>, transpose_a} : tensor<4x3xf32>, tensor<4x3xf32>
     %s = nn.add %a, %b : tensor<3x3xf32>, tensor<3x3xf32>
     %t = nn.sub %s, %c : tensor<3x3xf32>, tensor<3x3xf32>
-    nn.sgd @w, %t : tensor<3x3xf32>
+    nn.sgd @w, %t {nn.pass = #nn.pass<update>} : tensor<3x3xf32>
     return
   }
 }

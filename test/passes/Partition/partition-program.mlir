@@ -86,7 +86,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     %a = nn.matmul %x, %x {dist.split = #dist.split<k = [data]>, transpose_a} : tensor<4x3xf32>, tensor<4x3xf32>
     %b = nn.matmul %x, %x {dist.split = #dist.split<k = [data]>, transpose_a} : tensor<4x3xf32>, tensor<4x3xf32>
     %s = nn.add %a, %b : tensor<3x3xf32>, tensor<3x3xf32>
-    nn.sgd @w, %s : tensor<3x3xf32>
+    nn.sgd @w, %s {nn.pass = #nn.pass<update>} : tensor<3x3xf32>
     return
   }
 }

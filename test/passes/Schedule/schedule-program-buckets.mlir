@@ -117,20 +117,25 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @a parameter : tensor<16xf32> = dense<1.0> : tensor<16xf32>
   nn.variable @b parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
   nn.variable @c parameter : tensor<16xf32> = dense<1.0> : tensor<16xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x16xf32>}, %y: tensor<2x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1>} : tensor<2x16xf32> loc("loss")
     %loss = spmd.all_reduce sum %l over ["data"] : tensor<f32> loc("loss")
-    %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x16xf32> loc("/a")
-    %gb = nn.reduce sum %y {axes = array<i64: 0>} : tensor<2x4xf32> loc("/b")
-    %gc = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x16xf32> loc("/c")
-    %sa = spmd.all_reduce sum %ga over ["data"] : tensor<16xf32> loc("/a")
-    nn.sgd @a, %sa : tensor<16xf32>
-    %sb = spmd.all_reduce sum %gb over ["data"] : tensor<4xf32> loc("/b")
-    nn.sgd @b, %sb : tensor<4xf32>
-    %sc = spmd.all_reduce sum %gc over ["data"] : tensor<16xf32> loc("/c")
-    nn.sgd @c, %sc : tensor<16xf32>
+    %ga = nn.reduce sum %x {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x16xf32> loc("/a")
+    %gb = nn.reduce sum %y {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x4xf32> loc("/b")
+    %gc = nn.reduce sum %x {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x16xf32> loc("/c")
+    %sa = spmd.all_reduce sum %ga over ["data"] {nn.pass = #nn.pass<backward>} : tensor<16xf32> loc("/a")
+    nn.sgd @a, %sa {nn.pass = #nn.pass<update>} : tensor<16xf32>
+    %sb = spmd.all_reduce sum %gb over ["data"] {nn.pass = #nn.pass<backward>} : tensor<4xf32> loc("/b")
+    nn.sgd @b, %sb {nn.pass = #nn.pass<update>} : tensor<4xf32>
+    %sc = spmd.all_reduce sum %gc over ["data"] {nn.pass = #nn.pass<backward>} : tensor<16xf32> loc("/c")
+    nn.sgd @c, %sc {nn.pass = #nn.pass<update>} : tensor<16xf32>
     return %loss : tensor<f32>
   }
 }

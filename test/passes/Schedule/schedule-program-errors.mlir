@@ -61,10 +61,15 @@ module attributes {dist.grid = #dist.grid<row = 3>} {
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32> {dist.layout = #dist.layout<[[row]]>}
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0() -> tensor<4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{the value of 'w' has type 'tensor<4xf32>', but the part of 'tensor<4xf32>' that rank 0 has in layout #dist.layout<}}
     %w = nn.read @w : tensor<4xf32>
-    nn.sgd @w, %w : tensor<4xf32>
+    nn.sgd @w, %w {nn.pass = #nn.pass<update>} : tensor<4xf32>
     return %w : tensor<4xf32>
   }
 }

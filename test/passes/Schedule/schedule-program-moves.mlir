@@ -76,6 +76,11 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @m state : tensor<8xf32> = dense<0.0> : tensor<8xf32> {dist.layout = #dist.layout<[[row]]>}
   nn.variable @n state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x2xf32> {nn.name = "x", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<4x2xf32>})
       -> (tensor<4x1xf32> {nn.name = "y", dist.layout = #dist.layout<[[], [row]]>, spmd.global = tensor<4x2xf32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
@@ -122,34 +127,44 @@ module attributes {dist.grid = #dist.grid<model = 2, data = 2>} {
   nn.variable @b.momentum optimizer : tensor<16xf32> = dense<0.0> : tensor<16xf32>
   nn.variable @v parameter : tensor<16xf32> = dense<1.0> : tensor<16xf32> {dist.layout = #dist.layout<[[data]]>}
   nn.variable @v.momentum optimizer : tensor<16xf32> = dense<0.0> : tensor<16xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<3x2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[model], [data], []]>, spmd.global = tensor<5x4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[], varying [model, data]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1, 2>} : tensor<3x2x16xf32> loc("loss")
-    %gw = nn.reduce sum %x {axes = array<i64: 1>} : tensor<3x2x16xf32> loc("w")
-    %gb = nn.reduce max %x {axes = array<i64: 0, 1>} : tensor<3x2x16xf32> loc("b")
-    %gv = nn.reduce min %x {axes = array<i64: 0, 1>} : tensor<3x2x16xf32> loc("v")
-    %sw = spmd.all_reduce sum %gw over ["data"] : tensor<3x16xf32> loc("w")
-    nn.sgd @w state @w.momentum, %sw {momentum = 9.0e-01 : f64} : tensor<3x16xf32>
-    %sv = spmd.reduce_scatter %gv over ["data"] from #dist.layout<[[]], partial sum [data]> to #dist.layout<[[data]]> of tensor<16xf32> : tensor<16xf32> -> tensor<8xf32> loc("v")
-    nn.sgd @v state @v.momentum, %sv {momentum = 9.0e-01 : f64} : tensor<8xf32>
-    %sb = spmd.all_reduce sum %gb over ["data"] : tensor<16xf32> loc("b")
-    nn.sgd @b state @b.momentum, %sb {momentum = 9.0e-01 : f64} : tensor<16xf32>
+    %gw = nn.reduce sum %x {axes = array<i64: 1>, nn.pass = #nn.pass<backward>} : tensor<3x2x16xf32> loc("w")
+    %gb = nn.reduce max %x {axes = array<i64: 0, 1>, nn.pass = #nn.pass<backward>} : tensor<3x2x16xf32> loc("b")
+    %gv = nn.reduce min %x {axes = array<i64: 0, 1>, nn.pass = #nn.pass<backward>} : tensor<3x2x16xf32> loc("v")
+    %sw = spmd.all_reduce sum %gw over ["data"] {nn.pass = #nn.pass<backward>} : tensor<3x16xf32> loc("w")
+    nn.sgd @w state @w.momentum, %sw {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<3x16xf32>
+    %sv = spmd.reduce_scatter %gv over ["data"] from #dist.layout<[[]], partial sum [data]> to #dist.layout<[[data]]> of tensor<16xf32> {nn.pass = #nn.pass<backward>} : tensor<16xf32> -> tensor<8xf32> loc("v")
+    nn.sgd @v state @v.momentum, %sv {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<8xf32>
+    %sb = spmd.all_reduce sum %gb over ["data"] {nn.pass = #nn.pass<backward>} : tensor<16xf32> loc("b")
+    nn.sgd @b state @b.momentum, %sb {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<16xf32>
     return %l : tensor<f32>
+  }
+  spmd.schedule @c1 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
   }
   func.func @step_c1(%x: tensor<2x2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[model], [data], []]>, spmd.global = tensor<5x4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[], varying [model, data]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1, 2>} : tensor<2x2x16xf32> loc("loss")
-    %gw = nn.reduce sum %x {axes = array<i64: 1>} : tensor<2x2x16xf32> loc("w")
-    %gb = nn.reduce max %x {axes = array<i64: 0, 1>} : tensor<2x2x16xf32> loc("b")
-    %gv = nn.reduce min %x {axes = array<i64: 0, 1>} : tensor<2x2x16xf32> loc("v")
-    %sw = spmd.all_reduce sum %gw over ["data"] : tensor<2x16xf32> loc("w")
-    nn.sgd @w state @w.momentum, %sw {momentum = 9.0e-01 : f64} : tensor<2x16xf32>
-    %sv = spmd.reduce_scatter %gv over ["data"] from #dist.layout<[[]], partial sum [data]> to #dist.layout<[[data]]> of tensor<16xf32> : tensor<16xf32> -> tensor<8xf32> loc("v")
-    nn.sgd @v state @v.momentum, %sv {momentum = 9.0e-01 : f64} : tensor<8xf32>
-    %sb = spmd.all_reduce sum %gb over ["data"] : tensor<16xf32> loc("b")
-    nn.sgd @b state @b.momentum, %sb {momentum = 9.0e-01 : f64} : tensor<16xf32>
+    %gw = nn.reduce sum %x {axes = array<i64: 1>, nn.pass = #nn.pass<backward>} : tensor<2x2x16xf32> loc("w")
+    %gb = nn.reduce max %x {axes = array<i64: 0, 1>, nn.pass = #nn.pass<backward>} : tensor<2x2x16xf32> loc("b")
+    %gv = nn.reduce min %x {axes = array<i64: 0, 1>, nn.pass = #nn.pass<backward>} : tensor<2x2x16xf32> loc("v")
+    %sw = spmd.all_reduce sum %gw over ["data"] {nn.pass = #nn.pass<backward>} : tensor<2x16xf32> loc("w")
+    nn.sgd @w state @w.momentum, %sw {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<2x16xf32>
+    %sv = spmd.reduce_scatter %gv over ["data"] from #dist.layout<[[]], partial sum [data]> to #dist.layout<[[data]]> of tensor<16xf32> {nn.pass = #nn.pass<backward>} : tensor<16xf32> -> tensor<8xf32> loc("v")
+    nn.sgd @v state @v.momentum, %sv {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<8xf32>
+    %sb = spmd.all_reduce sum %gb over ["data"] {nn.pass = #nn.pass<backward>} : tensor<16xf32> loc("b")
+    nn.sgd @b state @b.momentum, %sb {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<16xf32>
     return %l : tensor<f32>
   }
 }

@@ -34,17 +34,22 @@ module attributes {dist.grid = #dist.grid<data = 2>, partita.clip_norm = 1.0 : f
   spmd.class @c0 ranks [0, 1]
   nn.variable @a parameter : tensor<20xf32> = dense<1.0> : tensor<20xf32>
   nn.variable @b parameter : tensor<20xf32> = dense<1.0> : tensor<20xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x20xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x20xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1>} : tensor<2x20xf32>
     %loss = spmd.all_reduce sum %l over ["data"] : tensor<f32>
-    %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x20xf32>
-    %gb = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x20xf32>
-    %sa = spmd.all_reduce sum %ga over ["data"] : tensor<20xf32>
-    nn.sgd @a, %sa : tensor<20xf32>
-    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<parameter_server [data]>} : tensor<20xf32>
-    nn.sgd @b, %sb : tensor<20xf32>
+    %ga = nn.reduce sum %x {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x20xf32>
+    %gb = nn.reduce sum %x {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x20xf32>
+    %sa = spmd.all_reduce sum %ga over ["data"] {nn.pass = #nn.pass<backward>} : tensor<20xf32>
+    nn.sgd @a, %sa {nn.pass = #nn.pass<update>} : tensor<20xf32>
+    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<parameter_server [data]>, nn.pass = #nn.pass<backward>} : tensor<20xf32>
+    nn.sgd @b, %sb {nn.pass = #nn.pass<update>} : tensor<20xf32>
     return %loss : tensor<f32>
   }
 }

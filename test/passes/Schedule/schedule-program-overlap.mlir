@@ -60,17 +60,22 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<3x2xf32> = dense<1.0> : tensor<3x2xf32>
   nn.variable @b parameter : tensor<2xf32> = dense<1.0> : tensor<2xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x3xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>}, %dy: tensor<2x2xf32> {nn.name = "dy", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x2xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[], varying [data]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %loss = nn.reduce sum %x {axes = array<i64: 0, 1>} : tensor<2x3xf32> loc("loss")
-    %gx = spmd.all_gather %x over ["data"] from <[[data], []]> to <[[], []]> of tensor<4x3xf32> : tensor<2x3xf32> -> tensor<4x3xf32> loc("w")
-    %gd = spmd.all_gather %dy over ["data"] from <[[data], []]> to <[[], []]> of tensor<4x2xf32> : tensor<2x2xf32> -> tensor<4x2xf32> loc("w")
-    %gw = nn.matmul %gx, %gd {dist.factors, transpose_a} : tensor<4x3xf32>, tensor<4x2xf32> loc("w")
-    %gb = nn.reduce sum %dy {axes = array<i64: 0>} : tensor<2x2xf32> loc("b")
-    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<all_reduce [data] by ring>} : tensor<2xf32> loc("b")
-    nn.sgd @w, %gw : tensor<3x2xf32>
-    nn.sgd @b, %sb : tensor<2xf32>
+    %gx = spmd.all_gather %x over ["data"] from <[[data], []]> to <[[], []]> of tensor<4x3xf32> {nn.pass = #nn.pass<backward>} : tensor<2x3xf32> -> tensor<4x3xf32> loc("w")
+    %gd = spmd.all_gather %dy over ["data"] from <[[data], []]> to <[[], []]> of tensor<4x2xf32> {nn.pass = #nn.pass<backward>} : tensor<2x2xf32> -> tensor<4x2xf32> loc("w")
+    %gw = nn.matmul %gx, %gd {dist.factors, transpose_a, nn.pass = #nn.pass<backward>} : tensor<4x3xf32>, tensor<4x2xf32> loc("w")
+    %gb = nn.reduce sum %dy {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x2xf32> loc("b")
+    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<all_reduce [data] by ring>, nn.pass = #nn.pass<backward>} : tensor<2xf32> loc("b")
+    nn.sgd @w, %gw {nn.pass = #nn.pass<update>} : tensor<3x2xf32>
+    nn.sgd @b, %sb {nn.pass = #nn.pass<update>} : tensor<2xf32>
     return %loss : tensor<f32>
   }
 }
@@ -90,6 +95,11 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<2xf32> = dense<1.0> : tensor<2xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x2xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x2xf32>})
       -> (tensor<2x2xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x2xf32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
@@ -97,7 +107,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x2xf32> loc("w")
     %s = spmd.all_reduce sum %g over ["data"] : tensor<2xf32> loc("w")
     %y = nn.mul %x, %w : tensor<2x2xf32>, tensor<2xf32> loc("late")
-    nn.sgd @w, %s : tensor<2xf32>
+    nn.sgd @w, %s {nn.pass = #nn.pass<update>} : tensor<2xf32>
     return %y : tensor<2x2xf32>
   }
 }

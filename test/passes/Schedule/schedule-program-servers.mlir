@@ -57,6 +57,11 @@ module attributes {dist.grid = #dist.grid<data = 2>, dist.servers = 3 : i64} {
   nn.variable @a.m optimizer : tensor<20xf32> = dense<0.0> : tensor<20xf32>
   nn.variable @b parameter : tensor<16xf32> = dense<1.0> : tensor<16xf32>
   nn.variable @b.m optimizer : tensor<16xf32> = dense<0.0> : tensor<16xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x20xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x20xf32>}, %y: tensor<2x16xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
@@ -66,12 +71,12 @@ module attributes {dist.grid = #dist.grid<data = 2>, dist.servers = 3 : i64} {
     %t = nn.mul %y, %b : tensor<2x16xf32>, tensor<16xf32> loc("/second")
     %l = nn.reduce sum %s {axes = array<i64: 0, 1>} : tensor<2x20xf32> loc("loss")
     %loss = spmd.all_reduce sum %l over ["data"] : tensor<f32> loc("loss")
-    %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x20xf32> loc("/a")
-    %gb = nn.reduce sum %t {axes = array<i64: 0>} : tensor<2x16xf32> loc("/b")
-    %sa = spmd.all_reduce sum %ga over ["data"] {dist.sync = #dist.sync<parameter_server [data]>} : tensor<20xf32> loc("/a")
-    nn.sgd @a state @a.m, %sa {momentum = 9.0e-01 : f64} : tensor<20xf32>
-    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<parameter_server [data]>} : tensor<16xf32> loc("/b")
-    nn.sgd @b state @b.m, %sb {momentum = 9.0e-01 : f64} : tensor<16xf32>
+    %ga = nn.reduce sum %x {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x20xf32> loc("/a")
+    %gb = nn.reduce sum %t {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x16xf32> loc("/b")
+    %sa = spmd.all_reduce sum %ga over ["data"] {dist.sync = #dist.sync<parameter_server [data]>, nn.pass = #nn.pass<backward>} : tensor<20xf32> loc("/a")
+    nn.sgd @a state @a.m, %sa {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<20xf32>
+    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<parameter_server [data]>, nn.pass = #nn.pass<backward>} : tensor<16xf32> loc("/b")
+    nn.sgd @b state @b.m, %sb {momentum = 9.0e-01 : f64, nn.pass = #nn.pass<update>} : tensor<16xf32>
     return %loss : tensor<f32>
   }
 }

@@ -22,11 +22,16 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   nn.variable @b parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
   nn.variable @b.m optimizer : tensor<4xf32> = dense<0.0> : tensor<4xf32>
   nn.variable @b.v optimizer : tensor<4xf32> = dense<0.0> : tensor<4xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[], []]>, spmd.global = tensor<2x16xf32>}, %y: tensor<2x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[], []]>, spmd.global = tensor<2x4xf32>}) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x16xf32>
     %gb = nn.reduce sum %y {axes = array<i64: 0>} : tensor<2x4xf32>
-    nn.adam @a moments @a.m, @a.v, %ga : tensor<16xf32>
-    nn.adam @b moments @b.m, @b.v, %gb : tensor<4xf32>
+    nn.adam @a moments @a.m, @a.v, %ga {nn.pass = #nn.pass<update>} : tensor<16xf32>
+    nn.adam @b moments @b.m, @b.v, %gb {nn.pass = #nn.pass<update>} : tensor<4xf32>
     return
   }
 }
@@ -47,6 +52,11 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @m optimizer : tensor<4xf32> = dense<0.0> : tensor<4xf32>
   nn.variable @b parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
   nn.variable @c parameter : tensor<4xf64> = dense<1.0> : tensor<4xf64>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>}, %y: tensor<2x4xf64> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf64>}) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x4xf32>
     %sa = spmd.all_reduce sum %ga over ["data"] : tensor<4xf32>
@@ -54,9 +64,9 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     %sb = spmd.all_reduce sum %gb over ["data"] : tensor<4xf32>
     %gc = nn.reduce sum %y {axes = array<i64: 0>} : tensor<2x4xf64>
     %sc = spmd.all_reduce sum %gc over ["data"] : tensor<4xf64>
-    nn.sgd @a state @m, %sa {momentum = 0.9 : f64} : tensor<4xf32>
-    nn.sgd @b, %sb : tensor<4xf32>
-    nn.sgd @c, %sc : tensor<4xf64>
+    nn.sgd @a state @m, %sa {momentum = 0.9 : f64, nn.pass = #nn.pass<update>} : tensor<4xf32>
+    nn.sgd @b, %sb {nn.pass = #nn.pass<update>} : tensor<4xf32>
+    nn.sgd @c, %sc {nn.pass = #nn.pass<update>} : tensor<4xf64>
     return
   }
 }
@@ -77,13 +87,18 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @a parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<f32> {nn.name = "norm", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x4xf32> loc("/a")
     %sa = spmd.all_reduce sum %ga over ["data"] : tensor<4xf32> loc("/a")
     %n = nn.reduce max %sa {axes = array<i64: 0>} : tensor<4xf32> loc("/norm")
-    nn.sgd @a, %sa : tensor<4xf32>
+    nn.sgd @a, %sa {nn.pass = #nn.pass<update>} : tensor<4xf32>
     return %n : tensor<f32>
   }
 }

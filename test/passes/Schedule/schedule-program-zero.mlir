@@ -33,6 +33,11 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @a parameter : tensor<32xf32> = dense<1.0> : tensor<32xf32> {dist.sync = #dist.sync<zero3 [data]>}
   nn.variable @b parameter : tensor<32xf32> = dense<1.0> : tensor<32xf32> {dist.sync = #dist.sync<zero3 [data]>}
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<2x32xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x32xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
@@ -42,13 +47,13 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     %t = nn.mul %s, %b : tensor<2x32xf32>, tensor<32xf32> loc("/second")
     %l = nn.reduce sum %t {axes = array<i64: 0, 1>} : tensor<2x32xf32> loc("loss")
     %loss = spmd.all_reduce sum %l over ["data"] : tensor<f32> loc("loss")
-    %gb = nn.reduce sum %s {axes = array<i64: 0>} : tensor<2x32xf32> loc("/second")
-    %d = nn.mul %x, %b : tensor<2x32xf32>, tensor<32xf32> loc("/first")
-    %ga = nn.reduce sum %d {axes = array<i64: 0>} : tensor<2x32xf32> loc("/first")
-    %sa = spmd.all_reduce sum %ga over ["data"] {dist.sync = #dist.sync<zero3 [data]>} : tensor<32xf32>
-    nn.sgd @a, %sa : tensor<32xf32>
-    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<zero3 [data]>} : tensor<32xf32>
-    nn.sgd @b, %sb : tensor<32xf32>
+    %gb = nn.reduce sum %s {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x32xf32> loc("/second")
+    %d = nn.mul %x, %b {nn.pass = #nn.pass<backward>} : tensor<2x32xf32>, tensor<32xf32> loc("/first")
+    %ga = nn.reduce sum %d {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<2x32xf32> loc("/first")
+    %sa = spmd.all_reduce sum %ga over ["data"] {dist.sync = #dist.sync<zero3 [data]>, nn.pass = #nn.pass<backward>} : tensor<32xf32>
+    nn.sgd @a, %sa {nn.pass = #nn.pass<update>} : tensor<32xf32>
+    %sb = spmd.all_reduce sum %gb over ["data"] {dist.sync = #dist.sync<zero3 [data]>, nn.pass = #nn.pass<backward>} : tensor<32xf32>
+    nn.sgd @b, %sb {nn.pass = #nn.pass<update>} : tensor<32xf32>
     return %loss : tensor<f32>
   }
 }

@@ -139,6 +139,11 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   nn.variable @m state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
   nn.variable @n state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0(%x: tensor<4xf32> {nn.name = "x", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xf32>})
       -> (tensor<4xf32> {nn.name = "y", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xf32>})
       attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {

@@ -37,13 +37,13 @@ func.func @step(%x: tensor<4x3xf32>, %dy: tensor<4x2xf32>) -> tensor<f32> {
   %y = nn.relu %x : tensor<4x3xf32>
   %z = nn.matmul %y, %w : tensor<4x3xf32>, tensor<3x2xf32>
   %l = nn.reduce sum %z {axes = array<i64: 0, 1>} : tensor<4x2xf32>
-  %g = nn.neg %dy : tensor<4x2xf32>
-  %dw = nn.matmul %y, %g {transpose_a} : tensor<4x3xf32>, tensor<4x2xf32>
-  %da = nn.matmul %g, %w {transpose_b} : tensor<4x2xf32>, tensor<3x2xf32>
-  %zero = nn.constant dense<0.0> : tensor<f32>
-  %on = nn.compare gt, %y, %zero : tensor<4x3xf32>, tensor<f32>
-  %dx = nn.select %on, %da, %zero : tensor<4x3xi1>, tensor<4x3xf32>, tensor<f32>
-  nn.sgd @w, %dw : tensor<3x2xf32>
+  %g = nn.neg %dy {nn.pass = #nn.pass<backward>} : tensor<4x2xf32>
+  %dw = nn.matmul %y, %g {transpose_a, nn.pass = #nn.pass<backward>} : tensor<4x3xf32>, tensor<4x2xf32>
+  %da = nn.matmul %g, %w {transpose_b, nn.pass = #nn.pass<backward>} : tensor<4x2xf32>, tensor<3x2xf32>
+  %zero = nn.constant dense<0.0> : tensor<f32> {nn.pass = #nn.pass<backward>}
+  %on = nn.compare gt, %y, %zero {nn.pass = #nn.pass<backward>} : tensor<4x3xf32>, tensor<f32>
+  %dx = nn.select %on, %da, %zero {nn.pass = #nn.pass<backward>} : tensor<4x3xi1>, tensor<4x3xf32>, tensor<f32>
+  nn.sgd @w, %dw {nn.pass = #nn.pass<update>} : tensor<3x2xf32>
   return %l : tensor<f32>
 }
 

@@ -27,9 +27,9 @@ func.func @predict() { return }
 
 nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) {
-  nn.sgd @w, %x : tensor<3xf32>
+  nn.sgd @w, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   // expected-error @+1 {{contract of the train phase: parameter 'w' is updated twice}}
-  nn.sgd @w, %x : tensor<3xf32>
+  nn.sgd @w, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   return
 }
 func.func @eval() { return }
@@ -41,9 +41,9 @@ nn.variable @a parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @b parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @m optimizer : tensor<3xf32> = dense<0.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) {
-  nn.sgd @a state @m, %x {momentum = 0.9 : f64} : tensor<3xf32>
+  nn.sgd @a state @m, %x {momentum = 0.9 : f64, nn.pass = #nn.pass<update>} : tensor<3xf32>
   // expected-error @+1 {{contract of the train phase: state 'm' belongs to two updates}}
-  nn.sgd @b state @m, %x {momentum = 0.9 : f64} : tensor<3xf32>
+  nn.sgd @b state @m, %x {momentum = 0.9 : f64, nn.pass = #nn.pass<update>} : tensor<3xf32>
   return
 }
 func.func @eval() { return }
@@ -56,7 +56,7 @@ nn.variable @a parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @m optimizer : tensor<3xf32> = dense<0.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) {
   // expected-error @+1 {{contract of the train phase: state 'm' belongs to two updates}}
-  nn.adam @a moments @m, @m, %x : tensor<3xf32>
+  nn.adam @a moments @m, @m, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   return
 }
 func.func @eval() { return }
@@ -67,7 +67,7 @@ func.func @predict() { return }
 nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @s state : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) {
-  nn.sgd @w, %x : tensor<3xf32>
+  nn.sgd @w, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   return
 }
 func.func @eval(%x: tensor<3xf32>) {
@@ -77,7 +77,7 @@ func.func @eval(%x: tensor<3xf32>) {
 }
 func.func @predict(%x: tensor<3xf32>) {
   // expected-error @+1 {{contract of the train phase: only @step writes variables, not @predict}}
-  nn.sgd @w, %x : tensor<3xf32>
+  nn.sgd @w, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   return
 }
 

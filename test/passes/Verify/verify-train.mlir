@@ -2,7 +2,7 @@
 
 nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) -> tensor<f32> {
-  nn.sgd @w, %x : tensor<3xf32>
+  nn.sgd @w, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   %l = nn.reduce sum %x {axes = array<i64: 0>} : tensor<3xf32>
   return %l : tensor<f32>
 }
@@ -19,7 +19,7 @@ nn.variable @s state : tensor<3xf32> = dense<0.0> : tensor<3xf32>
 nn.variable @c constant : tensor<3xf32> = dense<0.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) -> tensor<f32> {
   nn.assign @s, %x : tensor<3xf32>
-  nn.adam @w moments @m, @v, %x : tensor<3xf32>
+  nn.adam @w moments @m, @v, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
   %l = nn.reduce sum %x {axes = array<i64: 0>} : tensor<3xf32>
   return %l : tensor<f32>
 }

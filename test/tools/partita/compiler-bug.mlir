@@ -7,6 +7,11 @@
 
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
+  spmd.schedule @c0 {
+    spmd.call forward batch 0
+    spmd.call backward batch 0
+    spmd.call update
+  }
   func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     return
   }

@@ -23,7 +23,7 @@ constexpr char kModule[] = R"(
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 640 : i64,
                                persistent_bytes = 0 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %0 = spmd.buffer bucket "b" at 0 : memref<16xf32>
     spmd.communicate "all_reduce" sum %0 on comm over ["data"]
         label "bucket 0: w" : memref<16xf32>

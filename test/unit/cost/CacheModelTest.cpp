@@ -88,7 +88,7 @@ TEST(StreamCurve, IsALineInLogarithmsThatNeverFalls) {
 constexpr char kProgram[] = R"(
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0] {arena_bytes = 8388608 : i64, persistent_bytes = 0 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer temporary "x" at 0 : memref<524288xf32>
     %y = spmd.buffer temporary "y" at 2097152 : memref<524288xf32>
     %z = spmd.buffer temporary "z" at 4194304 : memref<524288xf32>

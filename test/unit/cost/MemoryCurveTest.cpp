@@ -28,7 +28,7 @@ namespace {
 constexpr char kProgram[] = R"(
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0] {arena_bytes = 320 : i64, persistent_bytes = 64 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "x" at 0 of tensor<16xf32> {layout = #dist.layout<[[]]>} : memref<16xf32>
     %a = spmd.buffer temporary "a" at 64 : memref<32xf32>
     %again = spmd.buffer temporary "a again" at 64 : memref<4x8xf32>
@@ -107,7 +107,7 @@ module attributes {{dist.grid = #dist.grid<data = 1>} {{
     {0}
     spmd.call update
   }
-  func.func @step_c0() attributes {{spmd.class = @c0, spmd.phase = "step"} {{
+  func.func @step_c0() attributes {{spmd.class = @c0, spmd.phase = #spmd.phase<step>} {{
     %x = spmd.buffer input "x" at 0 of tensor<16xf32> {{layout = #dist.layout<[[]]>} : memref<16xf32>
     %a = spmd.buffer temporary "a" at 64 {{stride = {1} : i64} : memref<32xf32>
     spmd.fragment forward {{

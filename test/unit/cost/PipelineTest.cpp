@@ -141,7 +141,7 @@ struct SimulatedPipeline : testing::Test {
       text += formatv(R"(
         spmd.class @c{0} ranks [{1}] {{arena_bytes = 65536 : i64, persistent_bytes = 0 : i64}
         spmd.schedule @c{0} {{ {2} }
-        func.func @step_c{0}() attributes {{spmd.class = @c{0}, spmd.phase = "step"} {{ {3} })",
+        func.func @step_c{0}() attributes {{spmd.class = @c{0}, spmd.phase = #spmd.phase<step>} {{ {3} })",
                       stage, ranksOf(stage), scheduleOf(stage), stepOf(stage));
     module = parseSourceString<ModuleOp>(text + "}", &context);
     ASSERT_TRUE(module) << text;

@@ -42,15 +42,15 @@ func.func @step(%x: tensor<8x64xf32> {nn.batch_dim = 0 : i64, nn.name = "x"},
   %y = nn.matmul %r, %w2 {transpose_b} : tensor<8x32xf32>, tensor<16x32xf32> loc("fc2")
   %e = nn.cross_entropy %y, %t {axis = 1 : i64} : tensor<8x16xf32>, tensor<8xi64> loc("loss")
   %l = nn.reduce sum %e {axes = array<i64: 0>, scale = 0.125 : f64} : tensor<8xf32> loc("loss")
-  %dy = nn.cross_entropy_grad %y, %t {axis = 1 : i64, scale = 0.125 : f64} : tensor<8x16xf32>, tensor<8xi64> loc("loss")
-  %dr = nn.matmul %dy, %w2 : tensor<8x16xf32>, tensor<16x32xf32> loc("fc2")
-  %dw2 = nn.matmul %dy, %r {transpose_a} : tensor<8x16xf32>, tensor<8x32xf32> loc("fc2")
-  %zero = nn.constant dense<0.0> : tensor<f32> loc("relu1")
-  %c = nn.compare gt, %r, %zero : tensor<8x32xf32>, tensor<f32> loc("relu1")
-  %dh = nn.select %c, %dr, %zero : tensor<8x32xi1>, tensor<8x32xf32>, tensor<f32> loc("relu1")
-  %dw1 = nn.matmul %dh, %x {transpose_a} : tensor<8x32xf32>, tensor<8x64xf32> loc("fc1")
-  nn.sgd @w2, %dw2 {lr = 0.01 : f64} : tensor<16x32xf32>
-  nn.sgd @w1, %dw1 {lr = 0.01 : f64} : tensor<32x64xf32>
+  %dy = nn.cross_entropy_grad %y, %t {axis = 1 : i64, scale = 0.125 : f64, nn.pass = #nn.pass<backward>} : tensor<8x16xf32>, tensor<8xi64> loc("loss")
+  %dr = nn.matmul %dy, %w2 {nn.pass = #nn.pass<backward>} : tensor<8x16xf32>, tensor<16x32xf32> loc("fc2")
+  %dw2 = nn.matmul %dy, %r {transpose_a, nn.pass = #nn.pass<backward>} : tensor<8x16xf32>, tensor<8x32xf32> loc("fc2")
+  %zero = nn.constant dense<0.0> : tensor<f32> {nn.pass = #nn.pass<backward>} loc("relu1")
+  %c = nn.compare gt, %r, %zero {nn.pass = #nn.pass<backward>} : tensor<8x32xf32>, tensor<f32> loc("relu1")
+  %dh = nn.select %c, %dr, %zero {nn.pass = #nn.pass<backward>} : tensor<8x32xi1>, tensor<8x32xf32>, tensor<f32> loc("relu1")
+  %dw1 = nn.matmul %dh, %x {transpose_a, nn.pass = #nn.pass<backward>} : tensor<8x32xf32>, tensor<8x64xf32> loc("fc1")
+  nn.sgd @w2, %dw2 {lr = 0.01 : f64, nn.pass = #nn.pass<update>} : tensor<16x32xf32>
+  nn.sgd @w1, %dw1 {lr = 0.01 : f64, nn.pass = #nn.pass<update>} : tensor<32x64xf32>
   return %l : tensor<f32>
 }
 )mlir";
@@ -80,7 +80,6 @@ protected:
   PlannerTest() {
     context.loadDialect<func::FuncDialect, nn::NNDialect, dist::DistDialect>();
     module = parseSourceString<ModuleOp>(kTwoLayers, &context);
-    nn::upgradePasses(*module);
     cost::DeviceGroup group;
     group.nodes = 4;
     group.kind.name = "round";

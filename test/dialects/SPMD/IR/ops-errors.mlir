@@ -242,7 +242,7 @@ func.func @communicate_c3_no_move() {
 func.func @communicate_c3_no_whole() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
   // expected-error @+1 {{attribute 'reshard' failed to satisfy constraint}}
-  spmd.communicate exchange sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>}} : memref<4xf32>
+  spmd.communicate exchange sum %0 on comm over ["data"] label "t" {reshard = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>}} : memref<4xf32>
   return
 }
 
@@ -251,7 +251,7 @@ func.func @communicate_c3_no_whole() {
 func.func @communicate_c3_no_layout() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
   // expected-error @+1 {{attribute 'reshard' failed to satisfy constraint}}
-  spmd.communicate halo_exchange sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = "whole", global = tensor<8xf32>}} : memref<4xf32>
+  spmd.communicate halo_exchange sum %0 on comm over ["data"] label "t" {reshard = {from = #dist.layout<[[data]]>, to = "whole", global = tensor<8xf32>}} : memref<4xf32>
   return
 }
 
