@@ -49,6 +49,8 @@ static OwningOpRef<ModuleOp> programOf(const compare::Trace &trace,
   if (!frontend::isIrFile(file) &&
       planner::wantsSearch(line.options.pipeline)) {
     line.options.pipeline.search = planner::SearchMode::off;
+    line.options.pipeline.ranks =
+        std::max<int64_t>(line.options.pipeline.fixedRanks(), 1);
     return programOf(trace, line, context);
   }
   fail(llvm::formatv(

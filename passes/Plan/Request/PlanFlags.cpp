@@ -28,9 +28,8 @@ static void bindSharding(CommandLine &line, PlanRequest &options) {
   line.heading("Parallel execution",
                {"parallel execution", /*identifiesRun=*/false});
   line.integer("--ranks", "N",
-               "world size (default: from the grid or plan file; else, with a "
-               "search, ZeRO, gossip or a pipeline, the devices of --machine; "
-               "else 1 per stage)",
+               "world size (default: from the grid or plan file; else the "
+               "devices of --machine; else 1 per stage)",
                options.ranks, 1)
       .common("world size");
   line.text(

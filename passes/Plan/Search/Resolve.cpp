@@ -25,7 +25,10 @@ namespace partita::planner {
 int64_t ranksAskedFor(const SearchOptions &options) {
   if (int64_t ranks = options.fixedRanks())
     return ranks;
-  return options.machine ? options.machine->devices() : options.leastRanks();
+  if (!options.machine)
+    return options.leastRanks();
+  return std::max<int64_t>(
+      options.machine->devices() - options.merged().extraRanks(), 1);
 }
 
 bool leavesPlanOpen(const SearchOptions &options) {
@@ -79,8 +82,9 @@ FailureOr<Resolution> searchSplits(ModuleOp trained,
 
 FailureOr<Resolution> keepSplits(ModuleOp trained, SearchOptions options,
                                  const Lowering &lowering) {
-  // Without a search one rank is the default, unless a flag needs several.
-  if (options.sharesWork() && options.grid.empty())
+  // A plan without a grid is for one rank, unless a flag needs several.
+  if (options.grid.empty() &&
+      (options.sharesWork() || (options.machine && !options.givenPlan())))
     options.ranks = ranksAskedFor(options);
   FailureOr<plan::Plan> given = options.toPlan(trained.getContext());
   if (failed(given))
