@@ -68,6 +68,7 @@ nav:
           - docs/reference/commands.md
           - docs/reference/flags.md
           - docs/reference/python.md
+          - docs/reference/library.md
           - docs/reference/glossary.md
           - docs/reference/installing.md
           - docs/reference/compatibility.md

@@ -49,6 +49,7 @@ endif()
 # One setting for libraries and programs, so that they can share a precompiled
 # header.
 add_compile_options("$<$<COMPILE_LANGUAGE:C,CXX>:-fPIC>")
+add_compile_options("$<$<COMPILE_LANGUAGE:CUDA>:-Xcompiler=-fPIC>")
 
 set(PARTITA_WARNING_FLAGS -Wall -Wextra)
 if(PARTITA_WERROR)

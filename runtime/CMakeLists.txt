@@ -4,7 +4,8 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # One static library per leaf folder; an emitted program links
-# PartitaRuntimeCpu or PartitaRuntimeCuda. Configures as a part of Partita
+# PartitaRuntimeCpu or PartitaRuntimeCuda, and a shared object links
+# PartitaLibraryCpu or PartitaLibraryCuda. Configures as a part of Partita
 # and on its own (cmake -S runtime); needs no MLIR. MPI, oneDNN and CUDA are
 # used by their own leaf folders only.
 #
@@ -68,8 +69,8 @@ set(PARTITA_RUNTIME_SOURCE_DIR "${CMAKE_CURRENT_SOURCE_DIR}")
 foreach(room IN ITEMS text base io device/stream device/cpu device/cuda
     comm/group comm/combine comm/messages comm/threads comm/mpi comm/relay
     comm/nccl comm/staged kernels
-    trace decode data checkpoint train train/check train/reshard train/cpu
-    train/cuda measure)
+    step reshard library trace decode data checkpoint train train/check
+    train/cpu train/cuda train/main measure)
   partita_add_room(${room})
 endforeach()
 
@@ -85,6 +86,12 @@ partita_add_runtime_bundle(PartitaRuntimeCpu
 if(TARGET PartitaLaunchCuda)
   partita_add_runtime_bundle(PartitaRuntimeCuda
     PartitaLaunchCuda PartitaRedistribution PartitaKernelsCuda)
+endif()
+partita_add_runtime_bundle(PartitaLibraryCpu PartitaLibraryCore
+  PartitaLibraryTargetCpu PartitaRedistribution PartitaKernelsCpu)
+if(TARGET PartitaLibraryTargetCuda)
+  partita_add_runtime_bundle(PartitaLibraryCuda PartitaLibraryCore
+    PartitaLibraryTargetCuda PartitaRedistribution PartitaKernelsCuda)
 endif()
 # Names that version 0.1.0 exported.
 partita_add_runtime_bundle(PartitaRuntimeCore PartitaRuntimeTrain)

@@ -23,7 +23,8 @@ add_dependencies(partita-cpu partita partita-opt partita-translate partita-check
 add_custom_target(partita-gpu)
 add_dependencies(partita-gpu partita-cpu)
 if(TARGET PartitaRuntimeCuda)
-  add_dependencies(partita-gpu PartitaRuntimeCuda-libraries)
+  add_dependencies(partita-gpu PartitaRuntimeCuda-libraries
+    PartitaLibraryCuda-libraries)
 endif()
 
 include(PartitaInstall)

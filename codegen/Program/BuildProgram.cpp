@@ -7,10 +7,12 @@
 
 #include "codegen/Program/BuildProgram.h"
 #include "codegen/Program/CMakeFile.h"
+#include "codegen/Program/FolderTexts.h"
 #include "codegen/Program/LinkFile.h"
 #include "codegen/Program/LinkedLibraries.h"
 #include "codegen/Program/NvccFailure.h"
 #include "codegen/Program/SourcePrinter.h"
+#include "codegen/Program/TemporaryFolder.h"
 #include "runtime/io/OutputFile.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/SmallString.h"
@@ -198,6 +200,10 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
     // Hosts may share a ccache, which takes -march=native for one processor.
     compile.push_back("-frandom-seed=" + utohexstr(xxh3_64bits(*macros)));
   }
+  if (options.isLibrary && options.target == Target::cuda)
+    compile.emplace_back("-Xcompiler");
+  if (options.isLibrary)
+    compile.emplace_back("-fPIC");
   for (StringRef file : runtime->link)
     if (path::filename(file).starts_with("libPartita") && !fs::exists(file))
       return fail("this program needs '" + file +
@@ -345,18 +351,6 @@ static Error installExecutable(const std::string &linked,
               : Error::success();
 }
 
-/// Objects hold the model's structure and constants, and compilers would leave
-/// them readable by all.
-static Expected<std::string> makePrivateFolder() {
-  SmallString<128> folder;
-  fs::createUniquePath("partita-building-%%%%%%%%", folder,
-                       /*MakeAbsolute=*/true);
-  if (std::error_code code =
-          fs::create_directory(folder, /*IgnoreExisting=*/false, fs::owner_all))
-    return fail("cannot create '" + folder + "': " + code.message());
-  return absolute(folder);
-}
-
 Error buildProgram(StringRef folder, StringRef executable,
                    const BuildOptions &options) {
   bool isCuda = options.target == Target::cuda;
@@ -364,18 +358,21 @@ Error buildProgram(StringRef folder, StringRef executable,
   if (!tools)
     return tools.takeError();
 
-  Expected<std::string> scratch = makePrivateFolder();
-  if (!scratch)
-    return scratch.takeError();
+  // Objects hold the model's structure and constants, and compilers would leave
+  // them readable by all.
+  SmallString<128> temporary;
+  if (std::error_code code = makeTemporaryFolder("partita-building", temporary))
+    return fail("cannot create a temporary directory: " + code.message());
+  const std::string scratch(temporary);
   auto removal =
-      make_scope_exit([&] { (void)fs::remove_directories(*scratch); });
-  const std::string linked = *scratch + "/program";
+      make_scope_exit([&] { (void)fs::remove_directories(scratch); });
+  const std::string linked = scratch + "/program";
   const std::string suffix = isCuda ? ".cu" : ".cpp";
   std::vector<std::string> stems = {options.program}, objects;
   while (stems.size() < options.entries)
     stems.push_back(stemOfEntry(stems.size()));
   for (const std::string &stem : stems)
-    objects.push_back(*scratch + "/" + stem + ".o");
+    objects.push_back(scratch + "/" + stem + ".o");
 
   // A compiler takes a gigabyte or more for a large model.
   constexpr unsigned kMostCompilers = 8;
@@ -396,6 +393,11 @@ Error buildProgram(StringRef folder, StringRef executable,
   std::vector<std::string> link = {tools->linker};
   append_range(link, objects);
   append_values(link, "-o", linked);
+  if (options.isLibrary)
+    append_values(link, "-shared", "-Xlinker",
+                  "--version-script=" +
+                      absolute((folder + "/" + kExportsFile).str()),
+                  "-Xlinker", "-soname=" + path::filename(executable).str());
   append_range(link, tools->link);
 
   erase(failures, "");

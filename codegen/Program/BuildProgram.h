@@ -24,6 +24,8 @@ struct BuildOptions {
   std::string program = "train";
   /// The number of its shapes. Each further one has a source of its own.
   size_t entries = 1;
+  /// Builds the shared object of partita/library.h in place of a program.
+  bool isLibrary = false;
   Target target = Target::cpu;
   /// The folder with the runtime's libraries and link files. Empty: found from
   /// the place of the running program, built or installed.

@@ -11,6 +11,7 @@
 
 #include "codegen/Program/CMakeFile.h"
 #include "codegen/Emit/Text.h"
+#include "codegen/Program/FolderTexts.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -25,10 +26,87 @@ ArrayRef<const char *> cpuFlags() {
   return flags;
 }
 
-std::string cmakeFile(StringRef name, const EmitOptions &options) {
+static std::string stepTarget(const EmitOptions &options) {
+  bool isCuda = options.target == Target::cuda;
+  std::string text = "\nadd_library(step OBJECT";
+  for (size_t entry = 0; entry <= options.furtherEntries.size(); ++entry)
+    text += " " + stemOfEntry(entry) + (isCuda ? ".cu" : ".cpp");
+  text += R"()
+set_target_properties(step PROPERTIES POSITION_INDEPENDENT_CODE ON)
+target_link_libraries(step PUBLIC PartitaRuntimeHeaders PartitaLibraryHeaders)
+)";
+  if (isCuda) {
+    text += "target_compile_features(step PRIVATE cuda_std_17)\n";
+    text += "set_target_properties(step PROPERTIES CUDA_ARCHITECTURES \"";
+    for (auto [i, arch] : enumerate(options.archs)) {
+      StringRef number = arch;
+      number.consume_front("sm_");
+      text += (i ? ";" : "") + number.str();
+    }
+    return text + "\")\n";
+  }
+  text += "# NaN and infinity keep their meaning: no -ffast-math.\n"
+          "target_compile_options(step PRIVATE\n  -march=${PARTITA_CPU_ARCH}";
+  for (const char *flag : cpuFlags())
+    text += std::string("\n  ") + flag;
+  text += ")\nif(CMAKE_SYSTEM_PROCESSOR STREQUAL \"x86_64\")\n"
+          "  target_compile_options(step PRIVATE ";
+  text += kWideVectorsFlag;
+  return text + R"()
+endif()
+find_package(OpenMP COMPONENTS CXX)
+if(OpenMP_CXX_FOUND)
+  target_link_libraries(step PUBLIC OpenMP::OpenMP_CXX)
+endif()
+)";
+}
+
+/// The links lead to files, since a link to the folder would be a cycle if the
+/// build is inside it.
+static std::string libraryTarget(const std::string &target) {
+  return R"cmake(
+# A binary NAME finds its weights in NAME.src, which gets links to these files.
+function(link_folder name)
+  set(folder "${CMAKE_CURRENT_BINARY_DIR}/${name}.src")
+  file(MAKE_DIRECTORY "${folder}")
+  file(REAL_PATH "${folder}" folder)
+  file(REAL_PATH "${CMAKE_CURRENT_SOURCE_DIR}" source)
+  if(NOT folder STREQUAL source)
+    foreach(file IN LISTS emitted)
+      file(CREATE_LINK "${source}/${file}" "${folder}/${file}" SYMBOLIC)
+    endforeach()
+  endif()
+endfunction()
+file(GLOB emitted RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
+  train.c* *.safetensors *.json *.mlir)
+
+add_library(train-library SHARED)
+set_target_properties(train-library PROPERTIES OUTPUT_NAME train)
+target_include_directories(train-library INTERFACE .)
+target_link_libraries(train-library
+  PRIVATE step PartitaLibrary)cmake" +
+         target + R"cmake( INTERFACE PartitaLibraryHeaders)
+target_link_options(train-library PRIVATE
+  "LINKER:--version-script=${CMAKE_CURRENT_SOURCE_DIR}/)cmake" +
+         kExportsFile + R"cmake(")
+link_folder(libtrain.so)
+)cmake";
+}
+
+static std::string programTarget(const std::string &target) {
+  return "\nadd_executable(train main.cpp)\n"
+         "target_link_libraries(train PRIVATE step PartitaRuntime" +
+         target + ")\nlink_folder(train)\n";
+}
+
+std::string cmakeFile(StringRef name, const EmitOptions &options,
+                      bool isFunction) {
   bool isCuda = options.target == Target::cuda;
   std::string text =
-      "# Builds the program in this folder, which trains " + commentText(name) +
+      std::string(isFunction ? "# Builds libtrain.so, which computes "
+                             : "# Builds the program train and the library "
+                               "libtrain.so, which train ") +
+      commentText(name) +
       ":\n"
       "#   cmake -S . -B build -DPARTITA_RUNTIME=FOLDER && cmake --build "
       "build\n"
@@ -52,34 +130,9 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release)
 endif()
 )";
-  text += "add_executable(train";
-  for (size_t entry = 0; entry <= options.furtherEntries.size(); ++entry)
-    text += " " + stemOfEntry(entry) + (isCuda ? ".cu" : ".cpp");
-  text += isCuda
-              ? ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCuda)\n"
-              : ")\ntarget_link_libraries(train PRIVATE PartitaRuntimeCpu)\n";
-  if (isCuda) {
-    text += "target_compile_features(train PRIVATE cuda_std_17)\n";
-    text += "set_target_properties(train PROPERTIES CUDA_ARCHITECTURES \"";
-    for (auto [i, arch] : enumerate(options.archs)) {
-      StringRef number = arch;
-      number.consume_front("sm_");
-      text += (i ? ";" : "") + number.str();
-    }
-    text += "\")\n";
-    return text;
-  }
-  text += "# NaN and infinity keep their meaning: no -ffast-math.\n"
-          "target_compile_options(train PRIVATE\n  -march=${PARTITA_CPU_ARCH}";
-  for (const char *flag : cpuFlags())
-    text += std::string("\n  ") + flag;
-  text += ")\nif(CMAKE_SYSTEM_PROCESSOR STREQUAL \"x86_64\")\n"
-          "  target_compile_options(train PRIVATE ";
-  text += kWideVectorsFlag;
-  text += ")\nendif()\nfind_package(OpenMP COMPONENTS CXX)\n"
-          "if(OpenMP_CXX_FOUND)\n"
-          "  target_link_libraries(train PRIVATE OpenMP::OpenMP_CXX)\n"
-          "endif()\n";
+  text += stepTarget(options) + libraryTarget(isCuda ? "Cuda" : "Cpu");
+  if (!isFunction)
+    text += programTarget(isCuda ? "Cuda" : "Cpu");
   return text;
 }
 

@@ -17,8 +17,9 @@
 namespace partita::codegen {
 
 /// The text for a program called `name`. The directory of the runtime and the
-/// processor are variables of the file.
-std::string cmakeFile(llvm::StringRef name, const EmitOptions &options);
+/// processor are variables of the file. A function is built only as a library.
+std::string cmakeFile(llvm::StringRef name, const EmitOptions &options,
+                      bool isFunction);
 
 /// Flags for the compiler of train.cpp: what its loops are written for. NaN and
 /// infinity keep their meaning.

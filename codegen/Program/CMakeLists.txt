@@ -4,6 +4,7 @@ partita_add_library(PartitaCodegenProgram
   CMakeFile.cpp
   EmitProgram.cpp
   FileDigests.cpp
+  FolderTexts.cpp
   LinkFile.cpp
   LinkedLibraries.cpp
   MeasuringProgram.cpp
@@ -20,6 +21,7 @@ partita_add_library(PartitaCodegenProgram
   StepPrinter.cpp
   SyncTables.cpp
   TablePrinter.cpp
+  TemporaryFolder.cpp
   Weights.cpp
   LINK PartitaRuntimeIO PartitaCodegenCpu PartitaCodegenCuda)
 # Weights are drawn by the generator that the programs use.
@@ -37,11 +39,16 @@ find_package(MPI COMPONENTS CXX QUIET)
 find_package(CUDAToolkit QUIET)
 include(RuntimeLink.cmake)
 foreach(target IN ITEMS PartitaRuntimeCpu PartitaRuntimeCuda
-    PartitaMeasureCpu PartitaMeasureCuda)
+    PartitaLibraryCpu PartitaLibraryCuda PartitaMeasureCpu PartitaMeasureCuda)
   if(TARGET ${target})
-    partita_write_link_file(${target})
+    set(main "")
+    if(target MATCHES "^PartitaRuntime")
+      set(main PartitaMain)
+    endif()
+    partita_write_link_file(${target} ${main})
     add_custom_target(${target}-libraries)
     add_dependencies(${target}-libraries ${libraries})
   endif()
 endforeach()
-add_dependencies(PartitaCodegenProgram PartitaRuntimeCpu-libraries)
+add_dependencies(PartitaCodegenProgram PartitaRuntimeCpu-libraries
+  PartitaLibraryCpu-libraries)

@@ -14,6 +14,7 @@
 #include "codegen/Cuda/CudaPrinter.h"
 #include "codegen/Program/CMakeFile.h"
 #include "codegen/Program/FileDigests.h"
+#include "codegen/Program/FolderTexts.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/StageTables.h"
 #include "dialects/SPMD/IR/Entries.h"
@@ -45,10 +46,12 @@ std::string programName(ModuleOp module, const EmitOptions &options) {
   return "model";
 }
 
-/// Returns true for the name of a file that emitProgram may write.
+/// Returns true for the name of a file that emitProgram may write. main.cpp is
+/// the same for all models and invites editing, so an existing one stays.
 bool isEmitted(const std::string &name) {
   static const llvm::Regex names(
       "^((train|entry-[0-9]+)\\.(cpp|cu)|CMakeLists\\.txt|"
+      "train\\.h|library\\.map|"
       "(weights(-[0-9]+)?|entry-[0-9]+)\\.safetensors|"
       "(entry-[0-9]+\\.)?certificate\\.json|(plan|links|readers)\\.json|"
       "schedule\\.mlir|prediction\\.txt)$");
@@ -233,7 +236,7 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
       return success();
     };
   };
-  std::string build = cmakeFile(name, options);
+  std::string build = cmakeFile(name, options, module->hasAttr(kFunctionAttr));
   WeightLinks links;
   if (failed(files.create()) ||
       failed(files.write(printer->fileName(), content(source))) ||
@@ -242,6 +245,9 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
         return writeWeights(*variables, os, links);
       })))
     return failure();
+  for (const auto &[file, text] : folderTexts(*schedule, name))
+    if (failed(files.write(file, content(text))))
+      return failure();
   for (ModuleOp entry : options.furtherEntries) {
     ++place.number;
     if (failed(writeFurtherEntry(entry, place, name, *printer, *variables,

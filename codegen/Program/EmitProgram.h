@@ -7,12 +7,14 @@
 //
 // The last phase of the compiler: from a scheduled module to a folder with
 //
-//     train.cpp or train.cu     the program
+//     train.cpp or train.cu     the step
+//     train.h, main.cpp         its header, and the main of the trainer
+//     library.map               what a shared object of the step exports
 //     weights.safetensors       initial values under their ONNX names
 //     weights-N.safetensors     links to pretrained weights that stay in place
 //     entry-N.cpp or .cu        a further shape of the program
 //     entry-N.safetensors       the constants of that shape
-//     CMakeLists.txt            builds it against an installed runtime
+//     CMakeLists.txt            builds both against an installed runtime
 //
 // and the files the caller adds. The bytes depend on the module and the options
 // only.

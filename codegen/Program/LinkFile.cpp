@@ -25,8 +25,9 @@ namespace path = sys::path;
 constexpr char kLibraryPath[] = "PARTITA_LIBRARY_PATH";
 
 Expected<std::string> locate(const BuildOptions &options) {
-  std::string name =
-      options.program == "measure" ? "PartitaMeasure" : "PartitaRuntime";
+  std::string name = options.program == "measure" ? "PartitaMeasure"
+                     : options.isLibrary          ? "PartitaLibrary"
+                                                  : "PartitaRuntime";
   name += options.target == Target::cuda ? "Cuda.link" : "Cpu.link";
   std::vector<std::string> folders;
   if (!options.runtimeFolder.empty()) {

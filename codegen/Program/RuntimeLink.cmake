@@ -86,14 +86,16 @@ function(partita_walk_link item)
   endforeach()
 endfunction()
 
-# partita_write_link_file(TARGET): TARGET.link beside the libraries, and its
-# installed form. Sets `libraries` to the runtime's own.
+# partita_write_link_file(TARGET [library...]): TARGET.link beside the libraries,
+# and its installed form. Sets `libraries` to the runtime's own.
 function(partita_write_link_file target)
   set(walked "")
   set(libraries "")
   set(links "")
   set(compiles "")
-  partita_walk_link("${target}")
+  foreach(item IN ITEMS ${ARGN} "${target}")
+    partita_walk_link("${item}")
+  endforeach()
   list(REMOVE_DUPLICATES compiles)
   set(text "")
   string(REGEX MATCHALL "[0-9]+" archs "${CMAKE_CUDA_ARCHITECTURES}")

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // The order of the text: what the program is, what differs between ranks, the
-// generated kernels, the steps in order of execution, the tables, main.
+// generated kernels, the steps in order of execution, the tables.
 //
 //===----------------------------------------------------------------------===//
 
@@ -169,13 +169,18 @@ static void printMake(const Schedule &schedule, StringRef className,
   os << "    }\n    return nullptr;\n  };\n";
 }
 
-/// Prints what the linker sees: `main`, or an entry's function for it, or both.
+/// Prints what the linker sees: `describeEntries`, or an entry's function for
+/// it, or both.
 static void printInterface(const Schedule &schedule, StringRef className,
                            EntryPlace place, raw_ostream &os) {
+  constexpr StringLiteral kDescribe =
+      "std::vector<Entry> partita::describeEntries() {\n";
   if (place.count == 1) {
-    os << "int main(int argc, char **argv) {\n  Program p;\n  describe(p);\n";
+    os << kDescribe
+       << "  std::vector<Entry> entries(1);\n  Program &p = "
+          "entries[0].program;\n  describe(p);\n";
     printMake(schedule, className, "rank.rankClass", os);
-    os << "  return runProgram(argc, argv, p);\n}\n";
+    os << "  return entries;\n}\n";
     return;
   }
   ModuleOp module = schedule.module;
@@ -198,9 +203,8 @@ static void printInterface(const Schedule &schedule, StringRef className,
     if (number > 0)
       os << "Entry " << calls.back() << ";\n";
   }
-  os << "\nint main(int argc, char **argv) {\n";
-  printList(os, "  return runProgram(argc, argv, std::vector{", calls, "});",
-            6);
+  os << '\n' << kDescribe;
+  printList(os, "  return {", calls, "};", 6);
   os << "}\n";
 }
 
@@ -247,9 +251,7 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
       sendsSmallTypes |= cast<ShapedType>(call.getBuffer().getType())
                              .getElementTypeBitWidth() < 32;
   });
-  std::set<StringRef> headers = {"tables"};
-  if (place.count > 1)
-    headers.insert("entries");
+  std::set<StringRef> headers = {"emitted", "tables"};
   if (kernels.contains(spmd::kCopyToHost))
     headers.insert("host_copy");
   if (dist::PipelineAttr::of(schedule.module))

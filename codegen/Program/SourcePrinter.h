@@ -18,7 +18,7 @@
 
 namespace partita::codegen {
 
-/// Says which of a program's entries a source is for. The first has `main`.
+/// Says which of a program's entries a source is for. The first lists all.
 struct EntryPlace {
   size_t number = 0, count = 1;
 };

@@ -8,17 +8,15 @@
 partita_add_runtime_library(PartitaRuntimeCheckpoint
   Amendment.cpp
   BlockMap.cpp
-  Chunks.cpp
   HostState.cpp
   Index.cpp
   MomentConverter.cpp
-  Pieces.cpp
   ReplicaFile.cpp
   Rescue.cpp
   Saver.cpp
+  Scatter.cpp
   SharedWriter.cpp
-  Snapshot.cpp
   SnapshotLink.cpp
   Store.cpp
   TensorFiles.cpp
-  LINK PartitaCommGroup PartitaRuntimeIO)
+  LINK PartitaRuntimeStep)

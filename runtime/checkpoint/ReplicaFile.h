@@ -14,9 +14,9 @@
 #ifndef PARTITA_RUNTIME_CHECKPOINT_REPLICAFILE_H
 #define PARTITA_RUNTIME_CHECKPOINT_REPLICAFILE_H
 
-#include "checkpoint/Chunks.h"
 #include "checkpoint/Index.h"
 #include "io/Safetensors.h"
+#include "step/Chunks.h"
 
 namespace partita {
 

@@ -11,6 +11,7 @@
 #include "base/Clock.h"
 #include "base/Replicas.h"
 #include "base/Signals.h"
+#include "checkpoint/Scatter.h"
 #include "checkpoint/TensorFiles.h"
 #include "io/TrainingNotes.h"
 

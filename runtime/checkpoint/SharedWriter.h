@@ -17,6 +17,7 @@
 #define PARTITA_RUNTIME_CHECKPOINT_SHAREDWRITER_H
 
 #include "checkpoint/HostState.h"
+#include "checkpoint/ReplicaFile.h"
 #include "checkpoint/SnapshotLink.h"
 #include "io/RangeFile.h"
 

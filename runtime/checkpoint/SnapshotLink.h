@@ -15,7 +15,7 @@
 #ifndef PARTITA_RUNTIME_CHECKPOINT_SNAPSHOTLINK_H
 #define PARTITA_RUNTIME_CHECKPOINT_SNAPSHOTLINK_H
 
-#include "checkpoint/Snapshot.h"
+#include "step/Snapshot.h"
 
 namespace partita {
 

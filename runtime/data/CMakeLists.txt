@@ -38,11 +38,10 @@ partita_add_runtime_library(PartitaRuntimeData
   SampleServer.cpp
   Samples.cpp
   Sequences.cpp
-  StartValues.cpp
   SyntheticSamples.cpp
   Tokens.cpp
   ValidationSplit.cpp
-  LINK PartitaRuntimeDecode PartitaRuntimeTrace)
+  LINK PartitaRuntimeDecode PartitaRuntimeStep PartitaRuntimeTrace)
 
 # Programs carry the text of the Python modules that run a Dataset.
 set(workers

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "data/InputReader.h"
+#include "step/LabelRules.h"
 
 #include <algorithm>
 #include <cmath>
@@ -369,10 +370,7 @@ void InputReader::readOneHot(const StoredSamples &stored, std::int64_t first,
 
 std::int64_t InputReader::firstInvalid(const std::byte *values,
                                        std::int64_t count) const {
-  auto isIndex = [&](std::int64_t value) {
-    return (value >= least() && value < input.limit) ||
-           value == input.ignoreIndex;
-  };
+  auto isIndex = [&](std::int64_t value) { return isIndexOf(input, value); };
   // Additive masks hold minus infinity.
   auto isUsable = [isInput = !holdsTargets](auto value) {
     return (isInput ? value : std::abs(value)) < INFINITY;
@@ -403,8 +401,8 @@ std::string InputReader::validValues() const {
   if (isFloating(type))
     return "a finite number; replace it, or pass --allow-non-finite if the "
            "model handles it";
-  std::string range =
-      std::to_string(least()) + " to " + std::to_string(input.limit - 1);
+  std::string range = std::to_string(leastIndexOf(input)) + " to " +
+                      std::to_string(input.limit - 1);
   if (!input.ignoreIndex)
     return range;
   return range + ", or " + std::to_string(*input.ignoreIndex) +

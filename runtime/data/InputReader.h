@@ -80,8 +80,6 @@ public:
 
 private:
   bool holdsClasses() const { return input.isLabel || input.ignoreIndex; }
-  /// Indices may count from the end.
-  std::int64_t least() const { return holdsClasses() ? 0 : -input.limit; }
 
   bool adopt(StoredSamples &stored, const ArrayView &view,
              const Dims &sample) const;

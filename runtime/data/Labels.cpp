@@ -17,7 +17,6 @@
 #include "data/FileNames.h"
 #include "data/Sequences.h"
 #include "io/ArrayView.h"
-#include "io/Settings.h"
 #include "trace/RankLog.h"
 
 #include <algorithm>
@@ -29,15 +28,14 @@ using namespace partita;
 
 namespace {
 
-/// What kernels see in place of an ignored label.
-constexpr std::int64_t kIgnored = -1;
 /// No token has this number.
 constexpr std::int64_t kDefaultIgnoreIndex = -100;
 
 /// Samples whose counts the ranks exchange at a time.
 constexpr std::int64_t kScanChunk = 2048;
 
-/// Labels with kIgnored in place of the ignore index, which may be a class.
+/// Labels with kIgnoredLabel in place of the ignore index, which may be a
+/// class.
 class IgnoringSource final : public SampleSource {
 public:
   IgnoringSource(std::unique_ptr<SampleSource> labels, std::int64_t ignoreIndex)
@@ -52,7 +50,7 @@ public:
     for (std::size_t d = 1; d < tile.size.size(); ++d)
       count *= tile.size[d];
     auto *values = reinterpret_cast<std::int64_t *>(out);
-    std::replace(values, values + count, ignoreIndex, kIgnored);
+    std::replace(values, values + count, ignoreIndex, kIgnoredLabel);
   }
 
 private:
@@ -82,10 +80,8 @@ public:
       tokens = {ownedLabels.get(), DType::i64};
       mask = {};
     }
-    // The position is 0 at padding and at each sample's first token, which the
-    // sample before must not predict.
     if (takesPackedRows(program))
-      mask = sequencesOf(program, data, "position_ids");
+      mask = sequencesOf(program, data, kPositions);
     const bool isMadeUp =
         data.arrays.empty() && data.fileSources.empty() && !data.dataset;
     // Another ignore index names the padding token.
@@ -104,12 +100,9 @@ public:
     auto *row = reinterpret_cast<std::int64_t *>(out);
     for (std::int64_t id : ids) {
       refuseUnreadPadding(id);
-      std::vector<double> next = tokens.read(id, begin, count);
-      std::vector<double> attends = mask.read(id, begin, count);
-      std::fill_n(row, tile.size[1], kIgnored);
-      for (std::int64_t i = 0; i < count; ++i)
-        if (!mask.source || attends[i] != 0)
-          row[i] = labelOf(std::llrint(next[i]), id % samples());
+      labelNextTokens(labels, tokens.read(id, begin, count),
+                      mask.read(id, begin, count),
+                      {row, std::size_t(tile.size[1])}, id % samples(), name);
       row += tile.size[1];
     }
   }
@@ -165,17 +158,6 @@ private:
                   "compile with --loss cross_entropy --class-axis -1");
   }
 
-  std::int64_t labelOf(std::int64_t token, std::int64_t id) const {
-    if (token == labels.ignoreIndex)
-      return kIgnored;
-    if (token < 0 || token >= labels.limit)
-      throw Error("sample " + std::to_string(id) + " of " + name +
-                  " has the token " + std::to_string(token) +
-                  ", expected 0 to " + std::to_string(labels.limit - 1) +
-                  ", which the model predicts");
-    return token;
-  }
-
   const Input &labels;
   Sequences tokens, mask;
   std::unique_ptr<SampleSource> ownedLabels, ownedMask;
@@ -186,22 +168,6 @@ private:
 };
 
 } // namespace
-
-bool partita::takesPackedRows(const Program &program) {
-  auto takes = [&](const char *name) {
-    return std::any_of(
-        program.inputs.begin(), program.inputs.end(),
-        [&](const Input &input) { return input.tensor.name == name; });
-  };
-  return takes(kSampleLengths) && takes("position_ids");
-}
-
-const Input *partita::ignorableLabels(const Program &program) {
-  for (const Input &input : program.inputs)
-    if (input.isLabel && input.ignoreIndex && input.tensor.type == DType::i64)
-      return hasLossTerms(program) ? nullptr : &input;
-  return nullptr;
-}
 
 bool partita::namesTargets(const std::string &name) {
   for (const std::string &word : wordsOfName(name))
@@ -288,17 +254,6 @@ std::int64_t partita::stepsCountedAtOnce(const Program &program) {
   return program.gossip ? std::min(stepsBetweenMixes(program), kMost) : 0;
 }
 
-double partita::weightOfLabels(const Program &program,
-                               const std::vector<std::int64_t> &labels) {
-  if (program.classWeights.empty())
-    return double(std::int64_t(labels.size()) -
-                  std::count(labels.begin(), labels.end(), kIgnored));
-  double weight = 0;
-  for (std::int64_t label : labels)
-    weight += label == kIgnored ? 0 : program.classWeights[label];
-  return weight;
-}
-
 int LabelCounts::scan(const Program &program, const DataSet &data,
                       std::int64_t places, const Order &order, World &world,
                       RankLog &log) {
@@ -327,7 +282,8 @@ int LabelCounts::scan(const Program &program, const DataSet &data,
          i < size * (world.rank + 1) / world.size; ++i) {
       weights[i] = weigh(begin + i);
       differs |= weights[i] != firstWeight;
-      ignoredLabels += double(std::count(row.begin(), row.end(), kIgnored));
+      ignoredLabels +=
+          double(std::count(row.begin(), row.end(), kIgnoredLabel));
     }
     RankLog::Doing doing(log, Activity::ranks);
     std::int64_t agreed[] = {SignalWatch::pending(), differs};

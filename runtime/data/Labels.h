@@ -17,34 +17,11 @@
 
 #include "data/Samples.h"
 #include "partita/backend.h"
+#include "step/LabelRules.h"
 
 namespace partita {
 
 class RankLog;
-
-/// The input or file that is 0 at the padding of a causal language model.
-inline constexpr const char *kAttentionMask = "attention_mask";
-
-/// Only packed rows have this array. It gives each token its sample's length.
-inline constexpr const char *kSampleLengths = "sample_lengths";
-
-/// Whether the model takes rows that hold several samples.
-bool takesPackedRows(const Program &program);
-
-/// The program's labels if the runtime has to count the ignored ones, else
-/// null.
-const Input *ignorableLabels(const Program &program);
-
-/// Whether an input is the labels of a causal language model. They are computed
-/// from their array, which is optional, or else from Program::tokenInput.
-inline bool isNextTokens(const Program &program, const Input &input) {
-  return input.isLabel && input.ignoreIndex && !program.tokenInput.empty();
-}
-
-/// Whether an input holds the targets of binary cross-entropy.
-inline bool isBinaryTarget(const Input &input) {
-  return input.isLabel && input.tensor.type == DType::f32 && input.limit == 2;
-}
 
 /// Whether a name has a word such as "label" or "target".
 bool namesTargets(const std::string &name);
@@ -74,10 +51,6 @@ std::int64_t stepsCountedAtOnce(const Program &program);
 inline std::int64_t stepsCountedAhead(const Program &program) {
   return std::max<std::int64_t>(2 * stepsCountedAtOnce(program) - 1, 0);
 }
-
-/// A label weighs 0 in the loss if it is ignored, else 1 or its class's weight.
-double weightOfLabels(const Program &program,
-                      const std::vector<std::int64_t> &labels);
 
 /// What some labels weigh, and how many they are.
 struct LabelTally {

@@ -42,13 +42,12 @@ partita_add_runtime_library(PartitaRuntimeTrain
   loop/CallerLink.cpp
   loop/CommandLink.cpp
   loop/CommandLoop.cpp
+  loop/DataStepRunner.cpp
   loop/ForwardBatches.cpp
-  loop/GradientGuard.cpp
   loop/LabelSums.cpp
   loop/RankContext.cpp
   loop/ReleasedProgram.cpp
   loop/Report.cpp
-  loop/StepRunner.cpp
   loop/TrainingLoop.cpp
   metrics/BeforeAndAfter.cpp
   metrics/BestMetric.cpp
@@ -65,11 +64,9 @@ partita_add_runtime_library(PartitaRuntimeTrain
   start/KernelChoice.cpp
   start/LinkCheck.cpp
   start/SelfCheck.cpp
-  state/BucketMembers.cpp
   state/ModelValues.cpp
-  state/Rank.cpp
+  state/ObservedGroups.cpp
   state/Variables.cpp
-  state/WeightAverage.cpp
   trial/LogitsCheck.cpp
   trial/ModelTrial.cpp
   trial/RandomWeights.cpp

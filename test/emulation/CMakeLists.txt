@@ -92,35 +92,52 @@ if(TARGET PartitaCommMpi)
   target_compile_definitions(PartitaEmulatedRuntime PRIVATE PARTITA_HAVE_MPI)
 endif()
 
+# The target of --emit library. Each shared object has an emulation of its own,
+# so it also exports what a caller needs of CUDA.
+add_library(PartitaEmulatedLibrary STATIC CallerGpu.cpp
+  "${runtime}/library/cuda/NcclWorld.cpp" "${runtime}/library/cuda/Target.cpp")
+target_link_libraries(PartitaEmulatedLibrary PUBLIC
+  PartitaLibraryHeaders PartitaCommMessages PartitaEmulatedRuntime)
+target_link_options(PartitaEmulatedLibrary INTERFACE
+  -Wl,--undefined=partita_gpu_allocate)
+add_dependencies(PartitaEmulatedLibrary PartitaLibraryCore)
+add_dependencies(PartitaEmulatedRuntime PartitaMain)
+
 # What emitted programs are compiled and linked with, in the form that
 # RuntimeLink.cmake explains. Imported targets are known only in the folders
 # that looked for them.
 set(MPI_CXX_SKIP_MPICXX ON)
 find_package(MPI COMPONENTS CXX QUIET)
 include("${PROJECT_SOURCE_DIR}/codegen/Program/RuntimeLink.cmake")
-set(walked "")
-set(libraries "")
-set(links "")
-set(compiles "")
-partita_walk_link(PartitaEmulatedRuntime)
-set(text "include ${CMAKE_CURRENT_SOURCE_DIR}/include\n")
-string(APPEND text "include ${runtime}/include\n")
-foreach(flag IN LISTS compiles sanitizeFlags)
-  string(APPEND text "compile ${flag}\n")
-endforeach()
-string(APPEND text "compile -D__CUDACC__\ncompile -Wno-unknown-pragmas\n")
-string(APPEND text "link -Wl,--start-group\n")
-foreach(library IN LISTS libraries)
-  string(APPEND text "library $<TARGET_FILE:${library}>\n")
-endforeach()
-string(APPEND text "link -Wl,--end-group\n")
-foreach(link IN LISTS links compiles sanitizeFlags)
-  string(APPEND text "link ${link}\n")
-endforeach()
-string(APPEND text "tool cxx ${CMAKE_CXX_COMPILER}\n")
-file(GENERATE
-  OUTPUT "${CMAKE_ARCHIVE_OUTPUT_DIRECTORY}/PartitaEmulatedRuntime.link"
-  CONTENT "${text}")
+function(partita_write_emulated_link_file target)
+  set(walked "")
+  set(libraries "")
+  set(links "")
+  set(compiles "")
+  foreach(item IN ITEMS ${ARGN} ${target})
+    partita_walk_link(${item})
+  endforeach()
+  set(text "include ${CMAKE_CURRENT_SOURCE_DIR}/include\n")
+  string(APPEND text "include ${runtime}/include\n")
+  foreach(flag IN LISTS compiles sanitizeFlags)
+    string(APPEND text "compile ${flag}\n")
+  endforeach()
+  string(APPEND text "compile -D__CUDACC__\ncompile -Wno-unknown-pragmas\n")
+  string(APPEND text "link -Wl,--start-group\n")
+  foreach(library IN LISTS libraries)
+    string(APPEND text "library $<TARGET_FILE:${library}>\n")
+  endforeach()
+  string(APPEND text "link -Wl,--end-group\n")
+  foreach(link IN LISTS links compiles sanitizeFlags)
+    string(APPEND text "link ${link}\n")
+  endforeach()
+  string(APPEND text "tool cxx ${CMAKE_CXX_COMPILER}\n")
+  file(GENERATE
+    OUTPUT "${CMAKE_ARCHIVE_OUTPUT_DIRECTORY}/${target}.link"
+    CONTENT "${text}")
+endfunction()
+partita_write_emulated_link_file(PartitaEmulatedRuntime PartitaMain)
+partita_write_emulated_link_file(PartitaEmulatedLibrary PartitaLibraryCore)
 
 # ---- Tests ----------------------------------------------------------------
 

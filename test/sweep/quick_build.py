@@ -86,7 +86,8 @@ class Toolchain:
 
     def __init__(self, link_file, source="train.cpp", may_fail=True):
         self.source, self.link = source, []
-        includes, flags = [], []
+        self.is_library = "Library" in Path(link_file).name
+        includes, flags = [], ["-fPIC"] * self.is_library
         for line in Path(link_file).read_text().splitlines():
             kind, _, text = line.partition(" ")
             path = os.path.abspath(Path(link_file).parent / text)
@@ -125,16 +126,22 @@ class Toolchain:
             # Inside the folder, the command is the same wherever the source lies.
             words = ["-x", "c++", "-c", source, "-o", objects[-1]]
             run(self.compiler + self.include + words, cwd=folder)
+        if self.is_library:
+            exports = Path(folder, "library.map")
+            objects += ["-shared", f"-Wl,--version-script={exports}"]
         run([self.linker, *objects, "-o", program, *self.link])
 
 
 @functools.cache
-def toolchain_for(target, may_fail=True):
-    """Returns that of the tested build for "cpu", or for emulated "cuda"."""
+def toolchain_for(target, may_fail=True, kind="Runtime"):
+    """Returns that of the tested build for "cpu", or for emulated "cuda".
+
+    With the `kind` "Library", it builds shared objects.
+    """
     release = Path(__file__).resolve().parents[2] / "build/release"
     lib = Path(os.environ.get("PARTITA_TEST_BUILD", release), "lib")
     if target == "cuda":
         return Toolchain(
-            lib / "PartitaEmulatedRuntime.link", "train.cu", may_fail
+            lib / f"PartitaEmulated{kind}.link", "train.cu", may_fail
         )
-    return Toolchain(lib / "PartitaRuntimeCpu.link", "train.cpp", may_fail)
+    return Toolchain(lib / f"Partita{kind}Cpu.link", "train.cpp", may_fail)

@@ -40,6 +40,7 @@
 #include "tools/reports/Plans/PlanReport.h"
 #include "tools/reports/Steps/WaitingAdvice.h"
 #include "llvm/ADT/ScopeExit.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/JSON.h"
@@ -453,6 +454,14 @@ FailureOr<std::string> Compilation::prove() {
 }
 
 int Compilation::writeProgram() {
+  build.isLibrary |= module->hasAttr(kFunctionAttr);
+  if (build.isLibrary && dist::GossipAttr::of(module))
+    return refuse(
+        "--emit library serves exact plans, and the replicas of gossip and "
+        "DiLoCo need the training program; choose another --sync");
+  if (build.isLibrary && !furtherShapes->all().empty())
+    return refuse("--emit library serves one shape; leave out --entry, "
+                  "--eval-entry and lists in --dim");
   if (showsDetails())
     describeProgram();
   else
@@ -509,8 +518,7 @@ int Compilation::writeProgram() {
       emit == "source" ? output : followLinks(output) + ".src";
   llvm::SmallString<128> scratch;
   if (isDevice(output)) {
-    if (std::error_code error =
-            launch::makeTemporaryFolder("partita-source", scratch))
+    if (std::error_code error = makeTemporaryFolder("partita-source", scratch))
       return fail("cannot create a temporary directory: " + error.message());
     directory = (scratch + "/train.src").str();
   }
@@ -529,8 +537,10 @@ int Compilation::writeProgram() {
     return fail(llvm::toString(std::move(error)));
   if (!isIntermediate)
     say() << "built     " << output
-          << (scratch.empty() ? "; run it with --help to see what it can do\n"
-                              : ", without its folder of source and weights\n");
+          << (!scratch.empty() ? ", without its folder of source and weights\n"
+              : build.isLibrary
+                  ? "; call it through partita/library.h\n"
+                  : "; run it with --help to see what it can do\n");
   return kSuccess;
 }
 
@@ -550,10 +560,10 @@ int runCompile(const Words &words) {
       .common("the program to write");
   line.choice("--emit",
               {"import", "train", "plan", "plan-file", "spmd", "schedule",
-               "certificate", "source"},
+               "certificate", "source", "library"},
               "stop after this phase and write its result (to stdout without "
               "-o); plan-file is the JSON for --plan, certificate the input of "
-              "partita check",
+              "partita check, library a shared object with a C interface",
               line.emit);
   line.addBuildOptions();
   std::string phases = "phases (--emit):\n";
@@ -565,7 +575,9 @@ int runCompile(const Words &words) {
   line.epilogue(phases + kSplitHelp);
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
-  bool writesProgram = line.emit.empty() || line.emit == "source";
+  line.build.isLibrary = line.emit == "library";
+  bool writesProgram =
+      line.emit.empty() || line.emit == "source" || line.build.isLibrary;
   if (writesProgram && line.output.empty())
     return line.usageError("where to? give the program's name with -o");
   if (llvm::sys::fs::equivalent(line.operands[0], line.output))

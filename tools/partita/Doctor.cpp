@@ -356,8 +356,7 @@ int runDoctor(const Words &words) {
     doctor.trials.last = sources.empty() ? Stage::programs : Stage::sources;
   }
   llvm::SmallString<128> folder;
-  if (std::error_code error =
-          launch::makeTemporaryFolder("partita-doctor", folder))
+  if (std::error_code error = makeTemporaryFolder("partita-doctor", folder))
     return fail("cannot create a temporary directory: " + error.message());
   auto remove = llvm::make_scope_exit([&] {
     llvm::consumeError(

@@ -69,8 +69,7 @@ launch::DataTrial tryOnData(const Words &words) {
   llvm::SmallString<128> folder;
   if (!line.readQuietly(words))
     return {"no; the options do not fit together"};
-  if (const std::error_code error =
-          launch::makeTemporaryFolder("partita-lint", folder))
+  if (const std::error_code error = makeTemporaryFolder("partita-lint", folder))
     return {"no; cannot create a temporary directory: " + error.message()};
   const auto remove = llvm::make_scope_exit(
       [&] { (void)llvm::sys::fs::remove_directories(folder); });

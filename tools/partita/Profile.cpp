@@ -97,8 +97,7 @@ public:
   /// Creates it with the source; false after printing an error.
   bool create(const std::string &source, bool isCuda) {
     if (path.empty()) {
-      if (auto code =
-              launch::makeTemporaryFolder("partita-profile", temporary)) {
+      if (auto code = makeTemporaryFolder("partita-profile", temporary)) {
         fail("cannot create a temporary directory: " + code.message());
         return false;
       }

@@ -1,5 +1,5 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 partita_add_runtime_library(PartitaCommMessages
-  ChannelCommunicator.cpp Collectives.cpp
+  ChannelCommunicator.cpp ChannelWorld.cpp Collectives.cpp
   LINK PartitaCommCombine)

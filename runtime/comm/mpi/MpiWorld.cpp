@@ -13,6 +13,7 @@
 
 #include "comm/combine/Patterns.h"
 #include "comm/messages/ChannelCommunicator.h"
+#include "comm/mpi/CallerMpi.h"
 #include "comm/mpi/MpiBeacon.h"
 #include "comm/mpi/MpiChannel.h"
 
@@ -98,26 +99,28 @@ private:
 // Joining and leaving the job
 //===----------------------------------------------------------------------===//
 
-/// The ranks that share this machine's memory.
+/// The ranks of `comm` that share this machine's memory.
+MPI_Comm splitByMachine(MPI_Comm comm) {
+  MPI_Comm made;
+  checkMpi(MPI_Comm_split_type(comm, MPI_COMM_TYPE_SHARED, /*key=*/0,
+                               MPI_INFO_NULL, &made),
+           "MPI_Comm_split_type");
+  return made;
+}
+
 MPI_Comm machine() {
-  static MPI_Comm ranks = [] {
-    MPI_Comm made;
-    checkMpi(MPI_Comm_split_type(MPI_COMM_WORLD, MPI_COMM_TYPE_SHARED,
-                                 /*key=*/0, MPI_INFO_NULL, &made),
-             "MPI_Comm_split_type");
-    return made;
-  }();
+  static MPI_Comm ranks = splitByMachine(MPI_COMM_WORLD);
   return ranks;
 }
 
 /// The node of every rank: the environment's, or the first rank on its machine.
-std::vector<int> nodesOf(MPI_Comm comm, int rank, int size) {
+std::vector<int> nodesOf(MPI_Comm comm, MPI_Comm local, int rank, int size) {
   std::vector<int> nodes = nodesByEnvironment(size);
   if (!nodes.empty())
     return nodes;
   nodes.resize(size);
   int first = rank;
-  checkMpi(MPI_Bcast(&first, 1, MPI_INT, /*root=*/0, machine()), "MPI_Bcast");
+  checkMpi(MPI_Bcast(&first, 1, MPI_INT, /*root=*/0, local), "MPI_Bcast");
   checkMpi(MPI_Allgather(&first, 1, MPI_INT, nodes.data(), 1, MPI_INT, comm),
            "MPI_Allgather");
   return nodes;
@@ -145,8 +148,8 @@ std::unique_ptr<World> joinAs(const std::vector<int> &ranks, Failure &failure) {
            "MPI_Comm_split");
   MPI_Comm comm;
   checkMpi(MPI_Comm_dup(jobRanks, &comm), "MPI_Comm_dup");
-  return std::make_unique<MpiWorld>(comm, rank, nodesOf(comm, rank, size),
-                                    failure);
+  return std::make_unique<MpiWorld>(
+      comm, rank, nodesOf(comm, machine(), rank, size), failure);
 }
 
 std::unique_ptr<World> join(Failure &failure) { return joinAs({}, failure); }
@@ -194,4 +197,32 @@ const ProcessLauncher &partita::mpiLauncher() {
   static const ProcessLauncher launcher{
       join, leave, abortJob, localRank, localSize, makeBeacon, library, joinAs};
   return launcher;
+}
+
+JoinedWorld partita::joinCallerMpi(const void *address, int ranks,
+                                   Failure &failure) {
+  int initialized = 0, finalized = 0, provided = 0, rank = 0, size = 0;
+  MPI_Initialized(&initialized);
+  MPI_Finalized(&finalized);
+  if (initialized && !finalized)
+    MPI_Query_thread(&provided);
+  if (!initialized || finalized || provided < MPI_THREAD_SERIALIZED)
+    throw Error("ranks communicate on a thread of their own; call "
+                "MPI_Init_thread with MPI_THREAD_SERIALIZED or more first");
+  MPI_Comm given = *static_cast<const MPI_Comm *>(address), comm;
+  if (given != MPI_COMM_NULL)
+    checkMpi(MPI_Comm_size(given, &size), "MPI_Comm_size");
+  if (size != ranks)
+    throw Error("the MPI communicator has " + std::to_string(size) +
+                " ranks, expected " + std::to_string(ranks) + " as compiled");
+  checkMpi(MPI_Comm_rank(given, &rank), "MPI_Comm_rank");
+  checkMpi(MPI_Comm_dup(given, &comm), "MPI_Comm_dup");
+  JoinedWorld joined;
+  MPI_Comm local = splitByMachine(comm);
+  checkMpi(MPI_Comm_rank(local, &joined.localRank), "MPI_Comm_rank");
+  checkMpi(MPI_Comm_size(local, &joined.localSize), "MPI_Comm_size");
+  joined.world = std::make_unique<MpiWorld>(
+      comm, rank, nodesOf(comm, local, rank, size), failure);
+  MPI_Comm_free(&local);
+  return joined;
 }

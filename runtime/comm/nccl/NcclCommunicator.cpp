@@ -19,10 +19,12 @@
 
 #include "comm/group/Transfer.h"
 #include "comm/nccl/Casts.h"
+#include "comm/nccl/NcclId.h"
 #include "device/cuda/GpuFailure.h"
 #include "device/cuda/Scratch.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 #include <exception>
 #include <nccl.h>
@@ -523,3 +525,16 @@ partita::makeNcclCommunicator(World &world, const std::vector<int> &members,
 }
 
 std::string partita::ncclLibrary() { return describeVersion(loadedVersion()); }
+
+NcclId partita::makeNcclId() {
+  ncclUniqueId id{};
+  check(ncclGetUniqueId(&id), "ncclGetUniqueId", nullptr);
+  return std::bit_cast<NcclId>(id);
+}
+
+std::unique_ptr<Communicator> partita::joinByNcclId(const NcclId &id, int rank,
+                                                    int size, Device &device) {
+  return std::make_unique<NcclCommunicator>(static_cast<CudaDevice &>(device),
+                                            std::bit_cast<ncclUniqueId>(id),
+                                            rank, size, /*blocks=*/false);
+}

@@ -28,6 +28,7 @@
 #include <cpuid.h>
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 
 // The check itself must run anywhere, so it also calls no inline function of
 // the standard library: those are compiled for the program's -march.
@@ -38,6 +39,9 @@
 #define PARTITA_NAMED(name) #name, PARTITA_IS_ONE(__##name##__)
 
 namespace partita::isa {
+
+/// Only a library defines this, since it must not end its caller's process.
+[[gnu::weak]] void refuseCpu(const char *reason);
 
 enum Register { eax, ebx, ecx, edx };
 constexpr unsigned kExtended = 0x80000000, kYmm = 0x06, kZmm = 0xe6;
@@ -117,26 +121,23 @@ PARTITA_ANY_CPU static const char *supportedLevel() {
 }
 
 PARTITA_ANY_CPU __attribute__((constructor(101))) static void checkCpu() {
-  // In one write, so that the messages of several ranks do not interleave.
-  static char buffer[BUFSIZ];
-  bool isLacking = false;
+  static char text[1024];
   for (const Extension &extension : kExtensions) {
     if (!extension.isUsed || isSupported(extension))
       continue;
-    if (!isLacking)
-      std::setvbuf(stderr, buffer, _IOLBF, sizeof(buffer));
-    std::fputs(isLacking ? ", "
-                         : "error: this CPU lacks instructions that the "
-                           "program was compiled for: ",
-               stderr);
-    std::fputs(extension.name, stderr);
-    isLacking = true;
+    std::strcat(text, *text ? ", "
+                            : "this CPU lacks instructions that the program "
+                              "was compiled for: ");
+    std::strcat(text, extension.name);
   }
-  if (!isLacking)
+  if (!*text)
     return;
-  std::fputs("; compile it again with --cpu-arch ", stderr);
-  std::fputs(supportedLevel(), stderr);
-  std::fputs("\n", stderr);
+  std::strcat(text, "; compile it again with --cpu-arch ");
+  std::strcat(text, supportedLevel());
+  if (refuseCpu)
+    return refuseCpu(text);
+  // In one write, so that the messages of several ranks do not interleave.
+  std::fprintf(stderr, "error: %s\n", text);
   std::_Exit(1);
 }
 

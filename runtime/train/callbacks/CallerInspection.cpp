@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "checkpoint/Snapshot.h"
 #include "checkpoint/TensorFiles.h"
+#include "step/Snapshot.h"
 #include "train/loop/Callback.h"
 #include "train/loop/CallerLink.h"
 

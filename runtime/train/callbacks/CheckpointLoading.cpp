@@ -9,6 +9,7 @@
 
 #include "base/Replicas.h"
 #include "checkpoint/Rescue.h"
+#include "checkpoint/Scatter.h"
 #include "train/state/Variables.h"
 
 #include <filesystem>

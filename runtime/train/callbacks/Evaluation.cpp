@@ -402,13 +402,8 @@ void Evaluation::predict(const std::string &target, bool oneFile) {
                    "the shape of the prediction '" + tensor.name +
                        "', which is one array");
       Range counted{0, counting * elementsOf(sampleDims(tensor.dims))};
-      Part &part = parts.emplace_back(Part{program, i, counted, {}});
-      if (tensor.hostBuffer < 0)
-        part.bytes = copyOwnedPart(program, tensor, counted, run.rank);
-      else
-        part.bytes = keepOwnedPart(
-            program, tensor, counted, run.world.rank,
-            std::exchange(run.rank.hostBuffers[tensor.hostBuffer], {}));
+      parts.push_back(Part{program, i, counted,
+                           takePrediction(program, tensor, counted, run.rank)});
     }
   };
   auto write = [&] {

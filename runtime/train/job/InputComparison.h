@@ -15,8 +15,8 @@
 #define PARTITA_RUNTIME_TRAIN_JOB_INPUTCOMPARISON_H
 
 #include "data/Samples.h"
-#include "data/StartValues.h"
 #include "partita/backend.h"
+#include "step/StartValues.h"
 
 namespace partita {
 

@@ -16,6 +16,7 @@
 #include "io/PixelNotes.h"
 #include "io/Settings.h"
 #include "io/TrainingNotes.h"
+#include "step/RankDevice.h"
 #include "train/job/HostMemory.h"
 #include "train/job/Identity.h"
 #include "train/job/InputComparison.h"
@@ -54,11 +55,8 @@ void Job::openInputs(const std::string &serverName,
   threads = options.threads ? options.threads
                             : threadsPerRank(ranksOnMachine,
                                              oneProcess ? ranksOnMachine : 1);
-  bool hasIdleCores = ranksOnMachine * threads < usableCores();
-  // Without that thread, a stage's messages would leave only when it waits.
-  overlaps =
-      options.commThread.value_or(ranksOnMachine != program.ranks() ||
-                                  hasIdleCores || !program.placement.empty());
+  overlaps = options.commThread.value_or(
+      overlapsByDefault(program, ranksOnMachine, threads));
   // Python starts while the weights are opened.
   std::shared_ptr<const SampleServer> server;
   if (!options.data.datasets().empty())

@@ -12,7 +12,7 @@
 #include "base/Launch.h"
 #include "checkpoint/Saver.h"
 #include "comm/relay/Sites.h"
-#include "data/StartValues.h"
+#include "step/StartValues.h"
 #include "trace/Expected.h"
 #include "train/job/FaultReport.h"
 #include "train/job/OptimizerStart.h"

@@ -18,19 +18,6 @@
 
 using namespace partita;
 
-std::string partita::agreeOnText(World &world, std::string text) {
-  std::int64_t precedence = text.empty() ? 0 : world.size - world.rank;
-  world.maximum(&precedence, 1);
-  if (precedence == 0)
-    return "";
-  int root = world.size - static_cast<int>(precedence);
-  std::uint64_t length = text.size();
-  world.broadcast(&length, sizeof(length), root);
-  text.resize(length);
-  world.broadcast(text.data(), length, root);
-  return text;
-}
-
 std::string partita::concatenateTexts(World &world, const std::string &mine) {
   std::string all;
   for (const std::vector<std::byte> &each :

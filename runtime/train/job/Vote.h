@@ -16,6 +16,7 @@
 
 #include "base/Cause.h"
 #include "partita/backend.h"
+#include "step/Agreement.h"
 
 #include <array>
 #include <deque>
@@ -28,9 +29,6 @@ class AgreedError : public CausedError {
 public:
   using CausedError::CausedError;
 };
-
-/// Returns the text of the lowest rank that has one, on all ranks.
-std::string agreeOnText(World &world, std::string text);
 
 /// Returns the texts of all ranks in their order on rank 0, and "" on others.
 std::string concatenateTexts(World &world, const std::string &mine);

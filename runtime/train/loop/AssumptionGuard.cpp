@@ -10,30 +10,6 @@
 
 using namespace partita;
 
-AssumptionGuard::AssumptionGuard(const Entries &entries, Rank &rank)
-    : rank(rank) {
-  bool assumes = false;
-  for (std::size_t entry = 0; entry < entries.size(); ++entry)
-    assumes |= !entries[entry].assumptions.empty();
-  if (!assumes)
-    return;
-  note.emplace(rank.device, sizeof(Violation::kNoNote));
-  rank.violationNote = reinterpret_cast<unsigned long long *>(note->data());
-  reset();
-}
-
-void AssumptionGuard::reset() {
-  if (note)
-    rank.device.copyIn(note->data(), &Violation::kNoNote, note->size());
-}
-
-unsigned long long AssumptionGuard::read() const {
-  unsigned long long word = Violation::kNoNote;
-  if (note)
-    rank.device.copyOut(&word, rank.violationNote, sizeof(word));
-  return word;
-}
-
 static std::string nameSampleOf(const DataSet &data, std::int64_t id) {
   std::int64_t sample = data.dataset ? data.dataset->placeOf(id) % data.samples
                                      : id % data.samples;
@@ -53,9 +29,5 @@ AssumptionGuard::describe(const Program &program, const Violation &violation,
       violation.place == Violation::kWholeBatch
           ? "the batch that begins with " + nameSampleOf(data, idAt(0))
           : nameSampleOf(data, idAt(violation.place));
-  return "the model assumes " + program.assumptions.at(violation.assumption) +
-         ", but " + culprit + " breaks this " + when +
-         "; make the data agree with the example of the export, or let the "
-         "model "
-         "choose with torch.where or a mask";
+  return describeViolation(program, violation, culprit, when);
 }

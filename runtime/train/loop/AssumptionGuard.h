@@ -8,22 +8,15 @@
 #ifndef PARTITA_RUNTIME_TRAIN_LOOP_ASSUMPTIONGUARD_H
 #define PARTITA_RUNTIME_TRAIN_LOOP_ASSUMPTIONGUARD_H
 
-#include "base/Entries.h"
 #include "data/Samples.h"
-#include "text/Violation.h"
+#include "step/ViolationNote.h"
 
 namespace partita {
 
-/// Owns Rank::violationNote, and must outlive the work on the rank's streams.
-class AssumptionGuard {
+/// Names the sample of a data set that has broken an assumption.
+class AssumptionGuard : public ViolationNote {
 public:
-  AssumptionGuard(const Entries &entries, Rank &rank);
-
-  /// Returns the note as far as it is known, without waiting for a stream.
-  unsigned long long read() const;
-
-  /// Forgets it. The streams must be idle.
-  void reset();
+  using ViolationNote::ViolationNote;
 
   /// Returns the error message. `idAt` gives the sample at a place of the
   /// batch, and `when` is such as "at step 3".
@@ -31,10 +24,6 @@ public:
                        const DataSet &data,
                        const std::function<std::int64_t(std::int64_t)> &idAt,
                        const std::string &when) const;
-
-private:
-  Rank &rank;
-  std::optional<Memory> note;
 };
 
 } // namespace partita

@@ -8,8 +8,7 @@
 #include "train/loop/CommandLoop.h"
 
 #include "base/Replicas.h"
-#include "checkpoint/Snapshot.h"
-#include "io/Encoding.h"
+#include "step/Snapshot.h"
 #include "train/loop/CommandLink.h"
 #include "train/state/Variables.h"
 
@@ -79,10 +78,6 @@ private:
 
 } // namespace
 
-static const std::string &nameOf(const Variable &variable) {
-  return variable.source.empty() ? variable.tensor.name : variable.source;
-}
-
 static DType typeCalled(const std::string &name) {
   for (int type = 0; type <= int(DType::f128); ++type)
     if (name == nameOf(DType(type)))
@@ -92,9 +87,8 @@ static DType typeCalled(const std::string &name) {
 
 CommandLoop::CommandLoop(RankContext &run) : run(run), program(run.program) {
   for (const Variable &variable : program.variables)
-    if (variable.role != Role::constant && variable.role != Role::metric &&
-        variable.batchOf.empty() && !variable.isFolded)
-      variables.emplace(nameOf(variable), &variable);
+    if (isWritable(variable))
+      variables.emplace(nameInFiles(variable), &variable);
 }
 
 Json CommandLoop::greeting() const {
@@ -149,12 +143,7 @@ void CommandLoop::write(const Json &tensors) {
     for (auto place = first; place != last; ++place) {
       const Variable &variable = *place->second;
       hasWeights |= isSentByScript(variable);
-      loadVariable(
-          program, variable,
-          [&](const Variable &, const Tile &tile, Range range, std::byte *out) {
-            readVariable(array, variable, tile, range, out);
-          },
-          run.rank);
+      writeVariable(program, variable, array, run.rank);
     }
   }
   if (hasWeights) {

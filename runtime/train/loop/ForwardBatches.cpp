@@ -88,16 +88,12 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
     const std::int64_t batch = program.inputBatch();
     if (loader)
       run.steps->takeInputs(*loader);
-    // Random numbers depend on the place in the data only: each global batch
-    // is a step of its own, of a number that training does not use.
-    std::int64_t period =
-        program.globalBatch % batch == 0 ? program.globalBatch : batch;
-    const std::int64_t first = sample % period / batch * batch;
-    std::int64_t step = std::exchange(rank.stepIndex, -1 - sample / period);
-    rank.firstSample = first;
-    run.steps->issue(phase, ++done, work);
-    rank.stepIndex = step;
-    rank.firstSample = 0;
+    std::int64_t first = 0;
+    {
+      const EvaluatedBatch place(program, rank, sample);
+      first = rank.firstSample;
+      run.steps->issue(phase, ++done, work);
+    }
     sample += batch;
     run.steps->finishStreams();
     if (auto note = run.assumptions.read();

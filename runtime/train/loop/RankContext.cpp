@@ -10,10 +10,12 @@
 #include "base/Averages.h"
 #include "base/Clock.h"
 #include "base/Replicas.h"
+#include "comm/relay/Sites.h"
 #include "io/ArrayView.h"
 #include "train/job/HostMemory.h"
 #include "train/replicas/DilocoSync.h"
 #include "train/replicas/GossipSync.h"
+#include "train/state/ObservedGroups.h"
 #include "train/state/Variables.h"
 
 using namespace partita;
@@ -28,34 +30,39 @@ static std::unique_ptr<SyncMethod> makeSyncMethod(const Job &job, Rank &rank,
                                       makeLockstepVote(rank, world));
 }
 
-static bool offloads(const Entries &entries) {
+static std::optional<std::int64_t> hostBytesOf(const Entries &entries,
+                                               int rank) {
   for (std::size_t entry = 0; entry < entries.size(); ++entry)
     if (!entries[entry].hostArenaBytes.empty())
-      return true;
-  return false;
+      return entries.bytesOf(&Program::hostArenaBytes, rank);
+  return std::nullopt;
 }
 
 RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
-    : job(job), program(job.program), world(world), log(log),
-      device(job.backend.makeDevice(
-          world.rank, {localRank, job.threads, job.overlaps}, job.failure)),
-      arena(*device, static_cast<std::size_t>(job.entries.bytesOf(
-                         &Program::arenaBytes, world.rank))),
-      compute(device->makeCompute()), comm(device->makeComm(*compute)),
-      hostArena(offloads(job.entries)
-                    ? device->makeHostArena(
-                          std::size_t(job.entries.bytesOf(
-                              &Program::hostArenaBytes, world.rank)),
-                          *compute)
-                    : nullptr),
+    : RankDevice(job.backend.makeDevice(world.rank,
+                                        {localRank, job.threads, job.overlaps},
+                                        job.failure),
+                 job.entries.bytesOf(&Program::arenaBytes, world.rank),
+                 hostBytesOf(job.entries, world.rank)),
+      job(job), program(job.program), world(world), log(log),
       checks(job.options.debugCollectives
                  ? std::make_unique<CallCheck>(
                        world.rank, program.classOfRank[world.rank], *device,
                        /*expected=*/nullptr, program.workers())
                  : nullptr),
-      parts{program, job.backend,  world,          *device, *compute,
-            *comm,   arena.data(), job.failure,    {},      {},
-            &log,    checks.get(), hostArena.get()},
+      parts{program,
+            job.backend,
+            world,
+            *device,
+            *compute,
+            *comm,
+            arena.data(),
+            job.failure,
+            {},
+            {},
+            &log,
+            observedGroups(log, checks.get()),
+            hostArena.get()},
       rank(parts), guard(program, rank),
       sync(makeSyncMethod(job, rank, world, log)),
       state(job.checkpoints.start()) {
@@ -78,20 +85,15 @@ void RankContext::load() {
     job.optimizerStart->load(rank);
     state.plateau = job.optimizerStart->plateau;
   }
-  steps = std::make_unique<StepRunner>(job, rank, log, checks.get(),
-                                       [this] { parts.beginEntry(); });
+  steps = std::make_unique<DataStepRunner>(job, rank, log, checks.get(),
+                                           [this] { parts.beginEntry(); });
   if (hasAverages(program))
-    average.emplace(program, rank, steps->emitted().ownedShards(), world, log);
+    average.emplace(program, rank, steps->emitted().ownedShards(), world);
 }
 
 void RankContext::stop() noexcept {
   sync->vote->finish();
-  comm->finish();
-  if (hostArena) {
-    hostArena->uploads().finish();
-    hostArena->downloads().finish();
-  }
-  compute->finish();
+  drainStreams();
 }
 
 std::map<std::string, double>
@@ -129,10 +131,7 @@ std::vector<float> RankContext::valuesOf(const Tensor &tensor) const {
 }
 
 float RankContext::numberOf(const Tensor &tensor) const {
-  float number = 0;
-  rank.read(&number, tensor.offsets[current().classOfRank[rank.index]],
-            sizeof(number));
-  return number;
+  return readNumber(current(), tensor, rank);
 }
 
 void RankContext::withModel(const std::function<void()> &work) {
@@ -145,10 +144,15 @@ void RankContext::withModel(const std::function<void()> &work) {
       work();
     });
   };
-  if (average)
-    average->inPlaceOfParameters(onMean);
-  else
+  if (average) {
+    {
+      RankLog::Doing doing(log, Activity::ranks);
+      average->replaceParameters([this] { log.progressed(); });
+    }
+    restoringAfter(onMean, [this] { average->restoreParameters(); });
+  } else {
     onMean();
+  }
   steps->refresh();
 }
 

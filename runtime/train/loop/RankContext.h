@@ -9,22 +9,23 @@
 #define PARTITA_RUNTIME_TRAIN_LOOP_RANKCONTEXT_H
 
 #include "data/Labels.h"
-#include "device/stream/HostArena.h"
+#include "step/GradientGuard.h"
+#include "step/RankDevice.h"
+#include "step/RankParts.h"
+#include "step/WeightAverage.h"
+#include "trace/CallCheck.h"
 #include "train/job/Job.h"
 #include "train/loop/AssumptionGuard.h"
-#include "train/loop/GradientGuard.h"
+#include "train/loop/DataStepRunner.h"
 #include "train/loop/LabelSums.h"
 #include "train/loop/Report.h"
-#include "train/loop/StepRunner.h"
 #include "train/replicas/SyncMethod.h"
-#include "train/state/RankParts.h"
-#include "train/state/WeightAverage.h"
 
 namespace partita {
 
 /// The device, the program and the state on which the training loop and its
 /// callbacks work. It is made and used on the rank's own thread.
-struct RankContext {
+struct RankContext : RankDevice {
   RankContext(Job &job, World &world, int localRank, RankLog &log);
   ~RankContext() { log.check(nullptr); }
 
@@ -79,18 +80,13 @@ struct RankContext {
   const Program &program;
   World &world;
   RankLog &log;
-  const std::unique_ptr<Device> device;
-  Memory arena;
-  const std::unique_ptr<Stream> compute, comm;
-  /// This is null without offloading.
-  const std::unique_ptr<HostArena> hostArena;
   const std::unique_ptr<CallCheck> checks;
   Rank::Parts parts;
   Rank rank;
   GradientGuard guard;
   AssumptionGuard assumptions{job.entries, rank};
   const std::unique_ptr<SyncMethod> sync;
-  std::unique_ptr<StepRunner> steps;
+  std::unique_ptr<DataStepRunner> steps;
   /// Each entry has one of these if a step may be issued before the last one is
   /// done.
   std::vector<std::unique_ptr<Readback>> readbacks;

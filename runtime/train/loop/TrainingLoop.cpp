@@ -325,7 +325,7 @@ double TrainingLoop::meanLabelWeight() {
 
 void TrainingLoop::weighLabels() {
   double share = meanLabelWeight();
-  rank.labelWeight = share > 0 ? static_cast<float>(1 / share) : 1.0f;
+  rank.labelWeight = labelWeightFor(share);
   if (share > 0 || !run.isLoggingRank() ||
       std::exchange(warnedOfIgnoredBatch, true))
     return;

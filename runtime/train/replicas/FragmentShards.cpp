@@ -8,8 +8,8 @@
 #include "train/replicas/FragmentShards.h"
 
 #include "base/Replicas.h"
-#include "checkpoint/Chunks.h"
 #include "device/stream/AtOnceStream.h"
+#include "step/Chunks.h"
 #include "train/state/Variables.h"
 
 #include <map>

@@ -8,7 +8,8 @@
 #include "train/replicas/GossipSync.h"
 
 #include "base/Replicas.h"
-#include "checkpoint/Snapshot.h"
+#include "checkpoint/Scatter.h"
+#include "step/Snapshot.h"
 
 #include <cmath>
 

@@ -9,7 +9,7 @@
 #define PARTITA_RUNTIME_TRAIN_STATE_MODELVALUES_H
 
 #include "checkpoint/HostState.h"
-#include "data/StartValues.h"
+#include "step/StartValues.h"
 
 namespace partita {
 

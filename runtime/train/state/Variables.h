@@ -1,4 +1,4 @@
-//===- Variables.h - Parameters into and out of arenas ----------*- C++ -*-===//
+//===- Variables.h - Saves and compares the variables -----------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions.
@@ -6,8 +6,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Start values come from fill values and safetensors files; results are
-// gathered from the ranks' tiles, a chunk at a time.
+// Results are gathered from the ranks' tiles, a chunk at a time.
 //
 //===----------------------------------------------------------------------===//
 
@@ -16,26 +15,12 @@
 
 #include "base/Tile.h"
 #include "checkpoint/TensorFiles.h"
-#include "data/StartValues.h"
 #include "partita/backend.h"
+#include "step/Shards.h"
 
 #include <memory>
 
 namespace partita {
-
-/// Writes a range of a tile of a variable to the buffer.
-using TileReader =
-    std::function<void(const Variable &, const Tile &, Range, std::byte *)>;
-
-/// Fills one rank's shards of a variable, and returns their bytes.
-std::int64_t loadVariable(const Program &program, const Variable &variable,
-                          const TileReader &read, const Rank &rank);
-
-/// The same for the start values of all variables, which `threads` threads
-/// convert and quantize. With `showsProgress`, a long load prints how far it
-/// is.
-void loadVariables(const Program &program, const StartValues &values,
-                   const Rank &rank, int threads, bool showsProgress);
 
 /// These copy elements of f32 or bf16 from and to an offset of the arenas, and
 /// round to nearest. The streams are idle.
@@ -43,24 +28,6 @@ void readFloats(const Rank &rank, std::int64_t offset, DType type,
                 float *values, std::int64_t count);
 void writeFloats(const Rank &rank, std::int64_t offset, DType type,
                  const float *values, std::int64_t count);
-
-/// Returns what this rank contributes to a range of a tensor; nothing where
-/// another rank owns its tile. Its streams are idle.
-std::vector<std::byte> copyOwnedPart(const Program &program,
-                                     const Tensor &tensor, Range chunk,
-                                     const Rank &rank);
-
-/// The same of a tile that is in host memory already.
-std::vector<std::byte> keepOwnedPart(const Program &program,
-                                     const Tensor &tensor, Range chunk,
-                                     int rank, std::vector<std::byte> tile);
-
-/// Returns that range on rank 0, and nothing on the others. All ranks call it
-/// with their parts.
-std::vector<std::byte> gatherParts(const Program &program, const Tensor &tensor,
-                                   Range chunk,
-                                   const std::vector<std::byte> &part,
-                                   World &world);
 
 /// Writes gradients, which are multiplied by `factor`, to a file. All ranks
 /// call it, and rank 0 writes.

@@ -201,10 +201,7 @@ Rows TrialBatches::gatherRows(const Tensor &tensor, std::int64_t counting) {
   const Program &entry = run.current();
   const Range counted{0, counting * sampleSizeOf(tensor)};
   const std::vector<std::byte> part =
-      tensor.hostBuffer < 0
-          ? copyOwnedPart(entry, tensor, counted, run.rank)
-          : keepOwnedPart(entry, tensor, counted, run.world.rank,
-                          run.rank.hostBuffers[tensor.hostBuffer]);
+      takePrediction(entry, tensor, counted, run.rank, /*keepsBuffer=*/true);
   return asRows(gatherParts(entry, tensor, counted, part, run.world), tensor);
 }
 

@@ -121,6 +121,11 @@ cudaError_t cudaGetDeviceCount(int *count) {
   return note(*count > 0 ? cudaSuccess : cudaErrorNoDevice);
 }
 
+cudaError_t cudaGetDevice(int *device) {
+  *device = deviceOfThread;
+  return cudaSuccess;
+}
+
 cudaError_t cudaSetDevice(int device) {
   if (device < 0 || device >= settings().devices)
     return note(cudaErrorInvalidDevice);

@@ -15,7 +15,7 @@
 #define PARTITA_TEST_UNIT_RUNTIME_RANKTHREADS_H
 
 #include "trace/RankLog.h"
-#include "train/state/RankParts.h"
+#include "train/state/ObservedGroups.h"
 
 #include <functional>
 #include <thread>
@@ -52,11 +52,12 @@ inline std::string runOnGrid(const std::vector<GridAxis> &grid,
       RankLog log(world->rank);
       CallCheck check(world->rank, /*rankClass=*/0, *device,
                       /*expected=*/nullptr);
+      CallCheck *checks = compares ? &check : nullptr;
       Rank::Parts parts{program, backend,  *world,
                         *device, *compute, *comm,
                         nullptr, failure,  {},
-                        {},      &log,     compares ? &check : nullptr};
-      log.check(parts.checks);
+                        {},      &log,     observedGroups(log, checks)};
+      log.check(checks);
       Rank rank(parts);
       try {
         body(rank, parts.traffic);

@@ -60,8 +60,7 @@ static std::string replaceCache() {
   if (std::getenv("HOME") && llvm::sys::path::cache_directory(own))
     fs::create_directories(own.c_str(), ignored);
   llvm::SmallString<128> fresh;
-  if (access(own.c_str(), W_OK) == 0 ||
-      launch::makeTemporaryFolder("partita", fresh))
+  if (access(own.c_str(), W_OK) == 0 || makeTemporaryFolder("partita", fresh))
     return "";
   setenv("XDG_CACHE_HOME", fresh.c_str(), /*replace=*/1);
   return fresh.c_str();

@@ -63,17 +63,6 @@ void makePrivateFolder(const std::string &path) {
   closeToOthers(path);
 }
 
-std::error_code makeTemporaryFolder(const std::string &prefix,
-                                    llvm::SmallVectorImpl<char> &path) {
-  llvm::SmallString<128> name;
-  llvm::sys::path::system_temp_directory(/*erasedOnReboot=*/true, name);
-  std::string folder = joinPath(name.c_str(), prefix + "-XXXXXX");
-  if (!mkdtemp(folder.data()))
-    return {errno, std::generic_category()};
-  path.assign(folder.begin(), folder.end());
-  return {};
-}
-
 std::string openUserCache(const std::string &name, const std::string &advice) {
   llvm::SmallString<128> home;
   if (!llvm::sys::path::cache_directory(home))

@@ -14,9 +14,8 @@
 #ifndef PARTITA_TOOLS_LAUNCHER_RUN_PRIVACY_H
 #define PARTITA_TOOLS_LAUNCHER_RUN_PRIVACY_H
 
-#include "llvm/ADT/SmallVector.h"
+#include "codegen/Program/TemporaryFolder.h"
 #include <string>
-#include <system_error>
 
 namespace partita::launch {
 
@@ -35,10 +34,6 @@ void closeToOthers(const std::string &path);
 /// Makes a folder that is closed to others, or closes one that exists. Throws
 /// `Error` if it cannot be made.
 void makePrivateFolder(const std::string &path);
-
-/// Makes a new folder in $TMPDIR that is closed to others.
-std::error_code makeTemporaryFolder(const std::string &prefix,
-                                    llvm::SmallVectorImpl<char> &path);
 
 /// Returns the private folder partita/NAME in the user's cache directory, or ""
 /// if that cannot be written. Throws as `refuseForeign` does.

@@ -1,0 +1,3 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+partita_add_runtime_library(PartitaMain Main.cpp)
