@@ -68,10 +68,10 @@ struct ExplainCommand : ModelCommand {
 ExplainCommand::ExplainCommand()
     : ModelCommand(
           "explain", "MODEL.onnx --layer NAME [--machine FILE] [options]",
-          "Says why a layer has its split in the plan that partita simulate "
-          "takes from the same options. Simulates that plan and the closest "
-          "alternatives, in which only this layer's split differs, and shows "
-          "the computation, collectives and memory of each.") {
+          "Says why a layer has its split and its sync method in the plan that "
+          "partita simulate takes from the same options. Simulates that plan "
+          "and the closest alternatives, in which only this layer differs, and "
+          "shows the computation, collectives and memory of each.") {
   addModelOptions();
   addTargetOptions();
   heading("Output");
@@ -157,7 +157,7 @@ int ExplainCommand::run() {
       wanted,
       [&](const std::string &name) {
         sweep::LayerExplanation explanation = explainer.explain(name);
-        hasRivals |= explanation.splits.size() > 1;
+        hasRivals |= explanation.splits.size() + explanation.syncs.size() > 1;
         printExplanation(out, explainer, explanation);
       },
       [&] { out.blankLine(); });

@@ -10,9 +10,9 @@
 #include "dialects/Dist/IR/DistDialect.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Request/PlanWriter.h"
+#include "tools/frontend/Diagnostics.h"
 #include "tools/reports/Plans/OtherMachines.h"
 #include "tools/reports/Plans/PlanFile.h"
-#include "tools/reports/Steps/WaitingAdvice.h"
 
 using namespace mlir;
 
@@ -43,10 +43,16 @@ struct PlanCommand : ModelCommand {
 
   /// Fills in the members below; returns an exit code.
   int resolve();
+  /// Returns the step of the plan, or its layers and why it has no step.
+  sweep::Step simulate();
 
   bool csv = false;
   frontend::Context context;
-  OwningOpRef<ModuleOp> trained, scheduled;
+  /// `lowered` has been through the plan phase at least.
+  OwningOpRef<ModuleOp> trained, lowered, scheduled;
+  /// The options with the plan.
+  PipelineOptions applied;
+  std::vector<sweep::PlannedLayer> layers;
   std::optional<planner::FoundPlan> found;
   std::vector<std::string> accumulation;
   /// The plan as a file has it.
@@ -83,6 +89,8 @@ int PlanCommand::resolve() {
     return refuse();
   const plan::Plan &plan = resolved->plan;
   found = resolved->found;
+  applied = pipeline;
+  applied.usePlan(plan);
 
   // The passes say what is wrong with a plan of the user's, as they do for
   // compile. They also turn its rules into splits, count its micro-batches, and
@@ -90,26 +98,58 @@ int PlanCommand::resolve() {
   if (sweep::hasRulesToApply(*resolved) || plan.offloads() ||
       !pipeline.microBatch.empty() || !pipeline.planFile.empty() ||
       (*trained)->hasAttr(dist::kMicroBatchAttr)) {
-    PipelineOptions applied = pipeline;
-    applied.usePlan(plan);
-    OwningOpRef<ModuleOp> module(trained->clone());
-    if (failed(runPhase(*module, Phase::plan, applied)))
+    lowered = trained->clone();
+    if (failed(runPhase(*lowered, Phase::plan, applied)))
       return kFailure;
-    written = sweep::planFileOf(*resolved, *module);
+    layers = sweep::plannedLayersOf(*lowered);
+    written = sweep::planFileOf(*resolved, *lowered);
     bool isInDoubt = !found || !found->result.chosen.scheduledSeconds;
-    if (failed(runPhases(*module,
+    if (failed(runPhases(*lowered,
                          isInDoubt || plan.offloads() ? Phase::schedule
                                                       : Phase::spmd,
                          applied)))
       return refuse();
-    written.deviceBudgets = dist::PlanSettings::of(*module).deviceBudgets;
-    accumulation = describeAccumulation(*module);
+    written.deviceBudgets = dist::PlanSettings::of(*lowered).deviceBudgets;
+    accumulation = describeAccumulation(*lowered);
   } else {
     written = sweep::planFileOf(*resolved, /*planned=*/nullptr);
   }
   if (!found)
     return fail(operands[0] + " has no training step to plan");
   return kSuccess;
+}
+
+sweep::Step PlanCommand::simulate() {
+  sweep::Step step;
+  step.machine = *found->machine;
+  step.batch = found->graph->batch;
+  step.jitter = applied.jitter;
+  step.accumulation = accumulation;
+  // This program is never run, and the contracts would take most of the time.
+  applied.checks = false;
+  frontend::CapturedDiagnostics errors(&context);
+  if (!lowered) {
+    lowered = trained->clone();
+    if (succeeded(runPhase(*lowered, Phase::plan, applied)))
+      layers = sweep::plannedLayersOf(*lowered);
+    else
+      lowered = nullptr;
+  }
+  // The search hands over its program unless it has lowered only some blocks.
+  if (!scheduled && lowered &&
+      succeeded(runPhases(*lowered, Phase::schedule, applied)))
+    scheduled = std::move(lowered);
+  if (scheduled)
+    step.simulate(*scheduled);
+  else
+    step.reason = errors.reason();
+  if (step.fits()) {
+    step.addDetails(*scheduled, layers);
+  } else {
+    step.byLayers.layers = layers;
+    step.byLayers.figures.resize(layers.size());
+  }
+  return step;
 }
 
 std::optional<plan::Plan> readPlan(const std::string &path) {
@@ -170,8 +210,8 @@ int runPlan(const Words &words) {
   planner::FoundPlan &found = *line.found;
   planner::Candidate &chosen = found.result.chosen;
   chosen.grid->findNextBest(chosen.choice, chosen.estimate, chosen.bucketBytes);
-  sweep::printPlan(out, found, line.scheduled.get(),
-                   line.options.pipeline.jitter, line.accumulation);
+  sweep::Step step = line.simulate();
+  sweep::printPlan(out, found, step);
   std::string mark = line.csv ? "# " : "";
   if (!printEntries(llvm::outs(), mark, line.entries, line.operands[0],
                     sweep::withPlan(line.options, found)) ||
@@ -179,21 +219,15 @@ int runPlan(const Words &words) {
                    [&](auto &os) { os << plan::planAsJson(line.written); }))
     return kFailure;
 
+  if (!line.machines.empty())
+    sweep::printWarning(step.warning);
   sweep::StepSimulator simulator(line.context, line.operands[0]);
-  // Only the scheduled program tells why a plan waits.
-  if (!line.machines.empty() && sweep::mayWaitMostly(chosen))
-    if (ModuleOp module =
-            line.scheduled
-                ? *line.scheduled
-                : simulator.schedule(sweep::withPlan(line.options, found)))
-      sweep::printWarning(sweep::describeWaiting(module, *found.machine,
-                                                 line.options.pipeline.jitter));
   answerWhatIfs(whatIfs, line.options, *line.trained, found, simulator);
   for (const sweep::WhatIf &whatIf : whatIfs)
     printWhatIf(out, whatIf, chosen.seconds());
   return exitCode(writeOutput(mark + "report", html, [&](auto &os) {
-    sweep::Step step = simulator.simulate(sweep::withPlan(line.options, found));
-    step.accumulation = line.accumulation;
+    if (step.fits())
+      step.addGains(*line.scheduled);
     report::Report page = planReport(line.modelName(), found, step);
     if (!whatIfs.empty())
       page.sections.push_back(whatIfSection(whatIfs, chosen.seconds()));

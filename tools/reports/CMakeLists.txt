@@ -17,9 +17,14 @@ partita_add_library(PartitaSimulationReports
   Steps/DeviceReport.cpp
   Steps/DeviceUse.cpp
   Steps/KernelPrices.cpp
+  Steps/LayerBlocks.cpp
   Steps/LayerCost.cpp
+  Steps/LayerFigures.cpp
+  Steps/LayerTable.cpp
   Steps/PipelineReport.cpp
   Steps/PipelineUse.cpp
+  Steps/PlannedLayers.cpp
+  Steps/RankProgram.cpp
   Steps/StepReport.cpp
   Steps/StepSimulator.cpp
   Steps/WaitingAdvice.cpp

@@ -8,6 +8,7 @@
 #include "passes/Plan/Search/Comparisons.h"
 #include "passes/Plan/Search/DeviceChoice.h"
 #include "passes/Plan/Search/Log.h"
+#include "passes/Plan/Search/SplitSearch.h"
 #include "passes/Plan/Search/UsualLayouts.h"
 
 namespace partita::planner {
@@ -134,6 +135,46 @@ void addBaselines(Queue &queue, PlanResult &result) {
   addRow(result.baselines, ask(kUniform), "best uniform grid");
   if (result.isShortOfMemory)
     addPlansByHand(queue, result);
+}
+
+/// True if all layers shard the samples alone, whatever the sync methods are.
+static bool splitsOnlySamples(const Candidate &plan) {
+  search::Choice plain = plan.grid->dataParallel();
+  return plan.stages.empty() && plan.choice.size() == plain.size() &&
+         std::equal(plain.begin(),
+                    plain.begin() + plan.grid->step().numDecisions,
+                    plan.choice.begin());
+}
+
+void addBestDataParallel(Queue &queue, PlanResult &result) {
+  const Candidate *plain = result.dataParallel();
+  if (!plain || !plain->fits)
+    return;
+  // ZeRO replaces the sync methods, so they are chosen for a plan without it.
+  const Candidate *base = plain;
+  for (const TrialTable::Row &row : queue.table.rows)
+    if (row.counts() && row.deviceSet == plain->deviceSet &&
+        row.isDataParallel() && row.setup.zeroStage() < base->setup.zeroStage())
+      base = &row;
+  Candidate best = *plain, tuned = *base;
+  tuned.choice = searchSyncMethods(
+      {base->kind, base->grid, base->choice, base->bucketBytes});
+  if (tuned.choice != base->choice && base->setup.zeroStage() == 0) {
+    tuned.kind = PlanKind::solved;
+    tuned.name = "data parallel, best sync methods";
+    tuned.estimate = tuned.grid->estimate(tuned.choice, tuned.bucketBytes);
+    if (plain->isSimulated())
+      queue.table.simulate(tuned);
+    else if (tuned.seconds() < best.seconds())
+      best = tuned;
+  }
+  for (const TrialTable::Row &row : queue.table.rows)
+    if (row.counts() && row.deviceSet == plain->deviceSet &&
+        row.seconds() < best.seconds() && splitsOnlySamples(row))
+      best = row;
+  best.kind = plain->kind;
+  best.name = "best data parallel";
+  result.baselines.insert(result.baselines.begin() + 1, std::move(best));
 }
 
 void addUsualLayout(Queue &queue, const DeviceSet &all, mlir::func::FuncOp step,

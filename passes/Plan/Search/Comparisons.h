@@ -40,6 +40,9 @@ void addAllocations(Queue &queue, const DeviceSet &all, mlir::func::FuncOp step,
 /// Fills in the comparisons that only `partita plan` shows: `baselines`,
 /// `byHand`, and `withStages` or `withoutStages`.
 void addBaselines(Queue &queue, PlanResult &result);
+/// Adds the baseline that is data parallel with the best sync method for each
+/// parameter. Call it last, since no other query should find its trial.
+void addBestDataParallel(Queue &queue, PlanResult &result);
 /// Sets `result.usualLayout` to a plan that --layout can express: the chosen
 /// one if possible, and otherwise the fastest.
 void addUsualLayout(Queue &queue, const DeviceSet &all, mlir::func::FuncOp step,

@@ -317,6 +317,7 @@ void Selection::explain(const plan::Plan &given) {
         problem.ordersDevices && result.chosen.scheduledSeconds)
       addUsualLayout(*queue, queue->devicesOf(onAllDevices.chosen), step(),
                      result);
+    addBestDataParallel(*queue, result);
   } else if (!problem.grid) {
     PlannerOptions flat = problem;
     flat.constraints.pipeline = {};

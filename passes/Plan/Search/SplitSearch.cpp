@@ -69,11 +69,12 @@ search::EliminationOptions limitsOf(const search::Problem &problem,
 
 /// Improves splits that fit by changing one decision at a time, and keeps each
 /// change that shortens the simulated step. Simulates at most `trials` changes.
-void polish(Priced &candidate, int64_t trials) {
+/// The variables before `first` stay as they are.
+void polish(Priced &candidate, int64_t trials, size_t first = 0) {
   const search::Problem &problem = candidate.grid->problem();
   for (bool hasChanged = true; hasChanged;) {
     hasChanged = false;
-    for (size_t v = 0; v < problem.variables.size(); ++v)
+    for (size_t v = first; v < problem.variables.size(); ++v)
       for (unsigned option = 0; option < problem.variables[v].options.size();
            ++option) {
         if (option == candidate.choice[v])
@@ -221,6 +222,14 @@ search::Choice searchFastestSplits(GridProblem &grid) {
       search::solveByElimination(problem, limitsOf(problem, 1)).choice;
   std::fill(choice.begin() + grid.step().numDecisions, choice.end(), 0);
   return choice;
+}
+
+search::Choice searchSyncMethods(const Splits &splits) {
+  const StepGraph &graph = splits.grid->step();
+  Priced best(splits);
+  polish(best, Tuning::kPolishedOperations / std::max(graph.numOperations, 1),
+         size_t(graph.numDecisions));
+  return best.choice;
 }
 
 std::vector<GridShape> gridsOf(int64_t ranks, int64_t devicesPerNode) {

@@ -48,6 +48,9 @@ search::Choice searchLeanSplits(GridProblem &grid, MemoryShares shares,
 /// sync method for all parameters.
 search::Choice searchFastestSplits(GridProblem &grid);
 
+/// Returns the choice of `splits` with the sync methods that make it fastest.
+search::Choice searchSyncMethods(const Splits &splits);
+
 /// Returns the grid of `ranks` ranks in which each `modelRanks` consecutive
 /// ranks hold one copy of the model.
 GridShape tensorParallelGrid(int64_t ranks, int64_t modelRanks);

@@ -60,7 +60,11 @@ def main():
 
     unwrapped = re.sub(r"\n {4}(?=\S)", " ", text)
     tries = dict(re.findall(r"^rival: (\S+)\n  try: (.*)", unwrapped, re.M))
-    rivals = [row for row in others if row["split"] in tries]
+
+    def name_of(row):
+        return row["sync" if row["split"] == chosen["split"] else "split"]
+
+    rivals = [row for row in others if name_of(row) in tries]
     assert rivals == [
         r for r in others if r["compute ms"] or "does not" in r[""]
     ]
@@ -72,8 +76,10 @@ def main():
     if "but --allow" in advice:
         del options[options.index("--allow") : options.index("--allow") + 2]
     for row in rivals:
-        check(row, options + shlex.split(tries[row["split"]]))
-    print("rivals checked:", len(rivals))
+        check(row, options + shlex.split(tries[name_of(row)]))
+    syncs = sum(row["split"] == chosen["split"] for row in rivals)
+    print("rivals checked:", len(rivals) - syncs)
+    print("sync methods checked:", syncs)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/reports/Plans/Explainer.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
@@ -14,8 +15,6 @@
 #include "runtime/text/Quantity.h"
 #include "tools/frontend/Diagnostics.h"
 #include "tools/reports/Plans/PlanFile.h"
-#include "llvm/ADT/SetVector.h"
-#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <cmath>
 
@@ -28,49 +27,39 @@ namespace {
 /// So many rivals of a layer are lowered.
 constexpr int64_t kRivals = 3;
 
-/// Returns the variables that the forward operations of a layer read, also
-/// through casts, transposes and decodings.
-llvm::StringSet<> parametersReadBy(const planner::StepGraph &graph,
-                                   StringRef layer) {
-  llvm::SetVector<int> tensors;
-  for (const planner::Operation &operation : graph.operations)
-    if (operation.isForward && operation.layer == layer)
-      tensors.insert(operation.operands.begin(), operation.operands.end());
-  llvm::DenseSet<int> variables;
-  for (size_t next = 0; next < tensors.size(); ++next) {
-    const planner::Tensor &tensor = graph.tensors[tensors[next]];
-    if (tensor.variable >= 0)
-      variables.insert(tensor.variable);
-    if (tensor.producer < 0 || tensor.batchDim >= 0)
-      continue;
-    const planner::Operation &producer = graph.operations[tensor.producer];
-    if (producer.anchor < 0)
-      tensors.insert(producer.operands.begin(), producer.operands.end());
-  }
-  llvm::StringSet<> names;
-  for (const auto *list : {&graph.parameters, &graph.frozen})
-    for (const planner::Parameter &each : *list)
-      if (each.value >= 0 &&
-          variables.contains(graph.tensors[each.value].variable))
-        names.insert(each.name);
-  return names;
+/// Returns an empty layer if the plan phase has left none of this name.
+PlannedLayer layerNamed(StringRef name, ArrayRef<PlannedLayer> layers) {
+  const auto *found = llvm::find_if(layers, [&](const PlannedLayer &each) {
+    return each.name == name && each.kind != PlannedLayer::Kind::input;
+  });
+  return found == layers.end() ? PlannedLayer() : *found;
 }
 
-/// Returns the methods by which an applied plan keeps `parameters` in step.
-std::string syncMethodsOf(const plan::Plan &applied,
-                          const llvm::StringSet<> &parameters) {
-  auto hasSeveralRanks = [&](const std::string &axis) {
-    return !llvm::is_contained(applied.grid.axes, std::pair(axis, int64_t(1)));
+llvm::StringSet<> parametersOf(const PlannedLayer &layer) {
+  return llvm::StringSet<>(layer.parameters);
+}
+
+/// Returns the methods other than `own`. Of those that give the same program,
+/// as zero1 and parameter_server do without servers, only the first counts.
+SmallVector<dist::SyncMethod> rivalMethodsOf(dist::SyncMethod own,
+                                             bool hasServers) {
+  auto keyOf = [&](const dist::SyncDefinition &method) {
+    dist::Placements where = method.placements(hasServers);
+    return std::tuple(where.value, where.gradient, where.state,
+                      method.reducesGradient());
   };
-  std::set<std::string> methods;
-  for (const plan::PlanParameter &each : applied.parameters)
-    if (parameters.contains(each.name) &&
-        (llvm::any_of(each.axes, hasSeveralRanks) ||
-         (each.axes.empty() &&
-          dist::definitionOf(each.sync->method).shardsReplicas())))
-      methods.insert(applied.gossip ? applied.gossip->method->name.str()
-                                    : plan::syncText(*each.sync));
-  return llvm::join(methods, ", ");
+  std::set known = {keyOf(dist::definitionOf(own))};
+  SmallVector<dist::SyncMethod> rivals;
+  for (const dist::SyncDefinition *method : dist::syncDefinitions())
+    if (known.insert(keyOf(*method)).second)
+      rivals.push_back(method->method);
+  return rivals;
+}
+
+bool comesBefore(const SplitOutcome &a, const SplitOutcome &b) {
+  if (a.kind != b.kind)
+    return a.kind < b.kind;
+  return a.kind == SplitOutcome::Kind::simulated && a.seconds < b.seconds;
 }
 
 double largestArenaOf(ModuleOp scheduled) {
@@ -171,6 +160,7 @@ LogicalResult Explainer::prepare() {
   if (failed(runPhase(module, Phase::plan, observed)))
     return failure();
   applied = plan::planOf(module);
+  layers = plannedLayersOf(module);
   if (applied.grid.axes.size() > planner::kMaxAxes)
     return emitError(UnknownLoc::get(module.getContext()))
            << "the planner takes grids of at most " << planner::kMaxAxes
@@ -197,6 +187,7 @@ LogicalResult Explainer::prepare() {
   constexpr int64_t kMostOperations = 12000, kMostLowerings = 24;
   loweringsLeft = std::clamp(kMostOperations / std::max(graph.numOperations, 1),
                              kRivals, kMostLowerings);
+  syncLoweringsLeft = loweringsLeft;
   return success();
 }
 
@@ -209,18 +200,26 @@ PipelineOptions Explainer::optionsWith(const plan::SplitRule &rule) const {
   return changed;
 }
 
-void Explainer::tryRival(const plan::SplitRule &rule, int64_t rank,
-                         const llvm::StringSet<> &parameters,
+PipelineOptions Explainer::optionsWith(const plan::SyncRule &rule) const {
+  PipelineOptions changed = options;
+  changed.syncs.push_back(rule);
+  plan::Plan plan = kept;
+  plan.syncRules.push_back(rule);
+  changed.usePlan(std::move(plan));
+  return changed;
+}
+
+bool Explainer::tryRival(PipelineOptions changed, const LayerExplanation &layer,
                          SplitOutcome &outcome) {
   frontend::CapturedDiagnostics errors(trained.getContext());
-  PipelineOptions changed = optionsWith(rule);
   SimulatedProgram rival;
   rival.module = trained.clone();
   ModuleOp module = *rival.module;
   outcome.seconds = outcome.memory = 0;
-  if (succeeded(runPhase(module, Phase::plan, changed))) {
-    --loweringsLeft;
-    outcome.sync = syncMethodsOf(plan::planOf(module), parameters);
+  bool isPlanned = succeeded(runPhase(module, Phase::plan, changed));
+  if (isPlanned) {
+    PlannedLayer planned = layerNamed(layer.layer, plannedLayersOf(module));
+    outcome.sync = planned.sync;
     // A rival is never run, and the contracts would take most of the time.
     changed.checks = false;
     if (succeeded(runPhases(module, Phase::schedule, changed)) &&
@@ -228,9 +227,9 @@ void Explainer::tryRival(const plan::SplitRule &rule, int64_t rank,
       outcome.kind = SplitOutcome::Kind::simulated;
       outcome.seconds = rival.simulation.stepSeconds;
       outcome.memory = largestArenaOf(module);
-      outcome.cost =
-          layerCostOf(rival, machine, rank, rule.pattern, parameters);
-      return;
+      outcome.cost = layerCostOf(rival, machine, layer.rank, layer.layer,
+                                 parametersOf(planned));
+      return true;
     }
   }
   outcome.reason = describeOverflow(module, machine);
@@ -241,15 +240,42 @@ void Explainer::tryRival(const plan::SplitRule &rule, int64_t rank,
     outcome.kind = SplitOutcome::Kind::tooLarge;
     outcome.memory = largestArenaOf(module);
   }
+  return isPlanned;
+}
+
+void Explainer::addRivalSyncs(LayerExplanation &layer) {
+  const SplitOutcome &chosen = layer.splits.front();
+  // Gossip and DiLoCo are for the whole model, and change the algorithm.
+  if (chosen.sync.empty() || applied.gossip)
+    return;
+  layer.lacksSyncs = syncLoweringsLeft <= 0;
+  if (layer.lacksSyncs)
+    return;
+  plan::SyncChoice own = llvm::cantFail(plan::parseSync(chosen.sync));
+  for (dist::SyncMethod method :
+       rivalMethodsOf(own.method, applied.servers > 0)) {
+    std::string name = stringifySyncMethod(method).str();
+    SplitOutcome rival;
+    rival.split = chosen.split;
+    plan::SyncRule rule{layer.layer, {method}, layer.layer + "=" + name};
+    // The plan phase refuses a method that the layer cannot have, or leaves its
+    // weight as it is.
+    if (!tryRival(optionsWith(rule), layer, rival))
+      continue;
+    --syncLoweringsLeft;
+    if (rival.sync == name)
+      layer.syncs.push_back(std::move(rival));
+  }
+  llvm::stable_sort(layer.syncs, comesBefore);
 }
 
 std::string Explainer::sourceOfSplit(const std::string &layer) const {
   plan::Plan asked = options.merged();
   std::vector<plan::SplitRule> inIr = plan::rulesInIr(trained);
   asked.splitRules.insert(asked.splitRules.begin(), inIr.begin(), inIr.end());
-  plan::Layers layers = plan::layersOf(trained);
-  plan::Pins pins(asked, layers);
-  if (auto found = layers.find(layer); found != layers.end())
+  plan::Layers all = plan::layersOf(trained);
+  plan::Pins pins(asked, all);
+  if (auto found = all.find(layer); found != all.end())
     if (const plan::Pin *pin = pins.of(found->second))
       return pin->entry ? "the plan file" : pin->source;
   if (hasSearchedSplits(resolved) || resolved.plan.grid.roles.empty())
@@ -281,14 +307,15 @@ LayerExplanation Explainer::explain(const std::string &layer) {
       cost::ranksOf(module), cost::devicesOf(module))[size_t(made.rank)];
   made.device = machine.groups[cost::placeOf(machine, device).group].kind.name;
 
-  llvm::StringSet<> parameters = parametersReadBy(graph, layer);
+  PlannedLayer planned = layerNamed(layer, layers);
   SplitOutcome chosen;
   chosen.kind = SplitOutcome::Kind::simulated;
   chosen.split = plan::printSplit(estimates->splitOf(layer));
-  chosen.sync = syncMethodsOf(applied, parameters);
+  chosen.sync = planned.sync;
   chosen.seconds = program.simulation.stepSeconds;
   chosen.memory = largestArenaOf(module);
-  chosen.cost = layerCostOf(program, machine, made.rank, layer, parameters);
+  chosen.cost =
+      layerCostOf(program, machine, made.rank, layer, parametersOf(planned));
   made.splits = {chosen};
 
   // The plan phase refuses a split quickly, so another may take its place.
@@ -305,15 +332,13 @@ LayerExplanation Explainer::explain(const std::string &layer) {
         std::isinf(estimate.longer) ? 0 : chosen.seconds + estimate.longer;
     rival.memory = chosen.memory * estimate.memoryFactor;
     if (loweringsLeft > reserved && triesLeft-- > 0)
-      tryRival({layer, estimate.items, layer + "=" + rival.split}, made.rank,
-               parameters, rival);
+      loweringsLeft -=
+          tryRival(optionsWith(plan::SplitRule{layer, estimate.items,
+                                               layer + "=" + rival.split}),
+                   made, rival);
   }
-  llvm::stable_sort(llvm::drop_begin(made.splits), [](const SplitOutcome &a,
-                                                      const SplitOutcome &b) {
-    if (a.kind != b.kind)
-      return a.kind < b.kind;
-    return a.kind == SplitOutcome::Kind::simulated && a.seconds < b.seconds;
-  });
+  llvm::stable_sort(llvm::drop_begin(made.splits), comesBefore);
+  addRivalSyncs(made);
   adoptCausedCollectives(made.splits);
   return made;
 }

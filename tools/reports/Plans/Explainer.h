@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Compiles and simulates the plan that the options lead to, and then *rivals*:
-// the same plan with another split for one layer. The search's estimate picks
-// the rivals that are worth lowering.
+// the same plan with another split or sync method for one layer. The search's
+// estimate picks the splits that are worth lowering.
 //
 //===----------------------------------------------------------------------===//
 
@@ -17,10 +17,11 @@
 #include "passes/Phases/Pipelines.h"
 #include "tools/reports/Plans/SplitEstimates.h"
 #include "tools/reports/Steps/LayerCost.h"
+#include "tools/reports/Steps/PlannedLayers.h"
 
 namespace partita::sweep {
 
-/// The step with one split of a layer.
+/// The step with one split and sync method of a layer.
 struct SplitOutcome {
   enum class Kind { simulated, tooLarge, refused, estimated };
 
@@ -49,6 +50,10 @@ struct LayerExplanation {
   std::string device;
   /// The plan's split, then the rivals in the order of `Kind` and of speed.
   std::vector<SplitOutcome> splits;
+  /// The plan's split with other sync methods, in the same order.
+  std::vector<SplitOutcome> syncs;
+  /// True if there are such methods, but the budget was spent.
+  bool lacksSyncs = false;
 };
 
 class Explainer {
@@ -70,7 +75,7 @@ public:
   const planner::Resolution &getResolution() const { return resolved; }
   const SimulatedProgram &getProgram() const { return program; }
   /// Returns the flags that make the compiler repeat its choices, so that a
-  /// further --split changes one layer only. Each ends with a space.
+  /// further --split or --sync changes one layer only. Each ends with a space.
   const std::string &getKeepingFlags() const { return keepingFlags; }
   /// True if these name `kPlanFile`, as partita plan writes it.
   bool needsPlanFile() const {
@@ -81,9 +86,12 @@ public:
 private:
   bool keepByFlags();
   PipelineOptions optionsWith(const plan::SplitRule &rule) const;
+  PipelineOptions optionsWith(const plan::SyncRule &rule) const;
   mlir::LogicalResult simulate(SimulatedProgram &made) const;
-  void tryRival(const plan::SplitRule &rule, int64_t rank,
-                const llvm::StringSet<> &parameters, SplitOutcome &outcome);
+  /// Returns whether the plan phase accepts the options.
+  bool tryRival(PipelineOptions changed, const LayerExplanation &layer,
+                SplitOutcome &outcome);
+  void addRivalSyncs(LayerExplanation &layer);
   std::string sourceOfSplit(const std::string &layer) const;
 
   mlir::ModuleOp trained;
@@ -97,8 +105,10 @@ private:
   std::string keepingFlags;
   cost::Machine machine;
   SimulatedProgram program;
+  std::vector<PlannedLayer> layers;
   std::optional<SplitEstimates> estimates;
-  int64_t loweringsLeft = 0;
+  /// Rival splits and rival sync methods have a budget each.
+  int64_t loweringsLeft = 0, syncLoweringsLeft = 0;
 };
 
 } // namespace partita::sweep

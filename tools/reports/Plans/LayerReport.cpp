@@ -84,6 +84,18 @@ std::string whyPassedOver(const planner::Resolution &resolved,
   return "the search simulates a few plans only, and this was none of them";
 }
 
+/// Compares a simulated rival, which is called `name`, with the plan.
+std::string compareSteps(StringRef name, const SplitOutcome &rival,
+                         const SplitOutcome &chosen) {
+  double longer = rival.seconds - chosen.seconds;
+  if (std::abs(longer) <= kAsFast * chosen.seconds)
+    return name.str() + " would be as fast";
+  return formatv(
+      "{0} would be {1} ({2:F1} %) {3}, {4}", name,
+      formatSeconds(std::abs(longer)), 100 * std::abs(longer) / chosen.seconds,
+      longer > 0 ? "slower" : "faster", causeOfDifference(rival, chosen));
+}
+
 /// Compares the plan's split with the best rival, or says why none was
 /// simulated.
 std::string compareWithRivals(const LayerExplanation &layer) {
@@ -94,13 +106,23 @@ std::string compareWithRivals(const LayerExplanation &layer) {
     return "none of its nearest rivals compiles";
   if (rival.kind == OutcomeKind::tooLarge)
     return "none of its nearest rivals fits in memory";
-  double longer = rival.seconds - chosen.seconds;
-  if (std::abs(longer) <= kAsFast * chosen.seconds)
-    return rival.split + " would be as fast";
-  return formatv(
-      "{0} would be {1} ({2:F1} %) {3}, {4}", rival.split,
-      formatSeconds(std::abs(longer)), 100 * std::abs(longer) / chosen.seconds,
-      longer > 0 ? "slower" : "faster", causeOfDifference(rival, chosen));
+  return compareSteps(rival.split, rival, chosen);
+}
+
+/// Returns "" if the layer has no sync method to choose.
+std::string reasonForSync(const LayerExplanation &layer) {
+  const SplitOutcome &chosen = layer.splits.front();
+  if (layer.lacksSyncs)
+    return "name fewer layers to simulate the rivals of " + chosen.sync;
+  if (layer.syncs.empty())
+    return "";
+  const SplitOutcome &best = layer.syncs.front();
+  if (best.kind != OutcomeKind::simulated)
+    return chosen.sync + " is the only method that compiles and fits";
+  std::string comparison = compareSteps(best.sync, best, chosen);
+  if (best.seconds < (1 - kAsFast) * chosen.seconds)
+    return "the plan has " + chosen.sync + ", but " + comparison;
+  return chosen.sync + " is the fastest method; " + comparison;
 }
 
 std::string reasonForSplit(const planner::Resolution &resolved,
@@ -149,7 +171,7 @@ const char *remarkOn(const SplitOutcome &split) {
   return split.seconds > 0 ? "estimate" : "needs another sync method";
 }
 
-/// Returns a table of the splits that `isListed` accepts.
+/// Returns a table of the splits and sync methods that `isListed` accepts.
 Table tableOfSplits(const LayerExplanation &layer, bool isCsv,
                     llvm::function_ref<bool(const SplitOutcome &)> isListed) {
   Table table;
@@ -166,7 +188,9 @@ Table tableOfSplits(const LayerExplanation &layer, bool isCsv,
   table.columns.insert(table.columns.begin() + remarkColumn, Column());
   const SplitOutcome &chosen = layer.splits.front();
   for (const SplitOutcome &split :
-       llvm::make_filter_range(layer.splits, isListed)) {
+       llvm::concat<const SplitOutcome>(layer.splits, layer.syncs)) {
+    if (!isListed(split))
+      continue;
     bool hasStep = split.seconds > 0;
     std::vector<Cell> cells = {
         split.split, split.sync, hasStep ? millisecondsCell(split.seconds) : "",
@@ -248,11 +272,15 @@ std::string describeComputation(const LayerCost &cost) {
   return text;
 }
 
+bool isRivalSync(const LayerExplanation &layer, const SplitOutcome &outcome) {
+  return llvm::is_contained(llvm::make_pointer_range(layer.syncs), &outcome);
+}
+
 /// Returns the flags that, added to the user's, compile a rival.
-std::string flagsToTry(const Explainer &explainer, StringRef layer,
-                       StringRef split) {
-  return explainer.getKeepingFlags() + "--split '" +
-         llvm::join(llvm::split(layer, '\''), "'\\''") + "=" + split.str() +
+std::string flagsToTry(const Explainer &explainer, StringRef flag,
+                       StringRef layer, StringRef value) {
+  return explainer.getKeepingFlags() + flag.str() + " '" +
+         llvm::join(llvm::split(layer, '\''), "'\\''") + "=" + value.str() +
          "'";
 }
 
@@ -260,11 +288,14 @@ void printSplitDetails(const Printer &out, const Explainer &explainer,
                        const LayerExplanation &layer,
                        const SplitOutcome &split) {
   bool isChosen = &split == &layer.splits.front();
+  bool isSync = isRivalSync(layer, split);
+  const std::string &name = isSync ? split.sync : split.split;
   out.blankLine();
-  printWrapped(out, (isChosen ? "chosen: " : "rival: ") + split.split);
+  printWrapped(out, (isChosen ? "chosen: " : "rival: ") + name);
   if (!isChosen)
-    printWrapped(out,
-                 "  try: " + flagsToTry(explainer, layer.layer, split.split));
+    printWrapped(out, "  try: " + flagsToTry(explainer,
+                                             isSync ? "--sync" : "--split",
+                                             layer.layer, name));
   if (split.kind != OutcomeKind::simulated) {
     const PipelineOptions &options = explainer.getOptions();
     bool maySave = split.kind == OutcomeKind::tooLarge &&
@@ -290,7 +321,8 @@ void printSplitDetails(const Printer &out, const Explainer &explainer,
 void printDetails(const Printer &out, const Explainer &explainer,
                   const LayerExplanation &layer) {
   bool hasSharedBucket = false;
-  for (const SplitOutcome &split : layer.splits) {
+  for (const SplitOutcome &split :
+       llvm::concat<const SplitOutcome>(layer.splits, layer.syncs)) {
     if (split.kind != OutcomeKind::estimated)
       printSplitDetails(out, explainer, layer, split);
     hasSharedBucket |= llvm::any_of(split.cost.collectives,
@@ -329,6 +361,8 @@ void printExplanation(const Printer &out, const Explainer &explainer,
                        describeGrid(*explainer.getProgram().module),
                        1e3 * layer.splits.front().seconds));
   printWrapped(out, "why: " + reasonForSplit(explainer.getResolution(), layer));
+  if (std::string why = reasonForSync(layer); !why.empty())
+    printWrapped(out, "sync: " + why);
   printWrapped(out, "operation: " +
                         llvm::join(llvm::split(layer.operation, " = "), "="));
   printPlanFacts(out, explainer);
@@ -350,9 +384,23 @@ void printExplanation(const Printer &out, const Explainer &explainer,
   auto isEstimated = [](const SplitOutcome &split) {
     return split.kind == OutcomeKind::estimated;
   };
-  printFitted(out,
-              tableOfSplits(layer, /*isCsv=*/false, std::not_fn(isEstimated)),
+  auto isLoweredSplit = [&](const SplitOutcome &split) {
+    return !isEstimated(split) && !isRivalSync(layer, split);
+  };
+  printFitted(out, tableOfSplits(layer, /*isCsv=*/false, isLoweredSplit),
               /*indent=*/2, {"sync", "split"});
+  if (!layer.syncs.empty()) {
+    Table table =
+        tableOfSplits(layer, /*isCsv=*/false, [&](const SplitOutcome &split) {
+          return &split == &layer.splits.front() || isRivalSync(layer, split);
+        });
+    for (Row &row : table.rows)
+      row.cells.front() = "";
+    out.blankLine();
+    printWrapped(out, "sync methods, simulated with the split " +
+                          layer.splits.front().split);
+    printFitted(out, table, /*indent=*/2);
+  }
   printDetails(out, explainer, layer);
   if (llvm::none_of(layer.splits, isEstimated))
     return;

@@ -13,8 +13,8 @@
 
 namespace partita::sweep {
 
-/// Prints why a layer has its split, and what it and its rivals cost. In CSV
-/// the splits are one table, and all else is comments.
+/// Prints why a layer has its split and sync method, and what their rivals
+/// cost. In CSV these are one table, and all else is comments.
 void printExplanation(const report::Printer &out, const Explainer &explainer,
                       const LayerExplanation &explanation);
 

@@ -6,16 +6,17 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/reports/Plans/PlanReport.h"
-#include "passes/Analysis/Simulator/ProgramCost.h"
-#include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Search/UsualLayouts.h"
 #include "tools/reports/Plans/PlanLayers.h"
 #include "tools/reports/Plans/PlanTraffic.h"
 #include "tools/reports/Plans/StageReport.h"
 #include "tools/reports/Steps/DeviceReport.h"
+#include "tools/reports/Steps/LayerBlocks.h"
+#include "tools/reports/Steps/LayerTable.h"
 #include "tools/reports/Steps/StepReport.h"
 #include "llvm/ADT/SetVector.h"
 #include "llvm/ADT/StringExtras.h"
+#include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <cmath>
 
@@ -52,56 +53,40 @@ std::string counted(int64_t count, StringRef thing) {
 /// What the report says of the chosen plan. It comes from the scheduled program
 /// if there is one, and otherwise from the search's estimate.
 struct ChosenPlan {
-  /// `step` may be null. Only its simulation and its devices are read.
-  ChosenPlan(const FoundPlan &found, const Step *step)
-      : found(found), plan(found.result.chosen),
-        traffic(step ? trafficOf(step->classes, step->simulation)
-                     : trafficOf(plan, *found.machine)),
-        layers(layersOf(plan, traffic.unreduced)), devices(deviceUseOf(found)) {
-    if (step) {
-      DeviceUse searched = std::exchange(devices, step->devices);
+  ChosenPlan(const FoundPlan &found, const Step &step)
+      : found(found), plan(found.result.chosen), byLayers(step.byLayers),
+        traffic(step.fits() ? trafficOf(step.classes, step.simulation)
+                            : trafficOf(plan, *found.machine)),
+        layers(decisionsOf(plan, byLayers)), devices(deviceUseOf(found)) {
+    if (step.fits()) {
+      DeviceUse searched = std::exchange(devices, step.devices);
       devices.explainBy(searched);
-      microBatches = step->pipeline.microBatches;
+      microBatches = step.pipeline.microBatches;
     } else if (!plan.groups.empty()) {
       microBatches = plan.groups.front().trips;
     }
     devices.savings = plan.setup;
     devices.hasShares = !plan.setup.pipeline.hasStages();
-  }
-
-  /// Returns "" unless a search has weighed the layer's split.
-  std::string why(const LayerEstimate &layer) const {
-    return wasSearched(found) ? reasonOf(layer, plan.estimate.seconds) : "";
+    for (auto [layer, decision] : llvm::zip(byLayers.layers, layers)) {
+      // Layers that follow their operands get no pin, which might keep them
+      // from being fused.
+      layer.pin = decision.split;
+      if (wasSearched(found) && layer.kind != PlannedLayer::Kind::input)
+        reasons[layer.name] = reasonOf(decision, plan.estimate.seconds);
+    }
   }
 
   const FoundPlan &found;
   const Candidate &plan;
+  StepByLayers byLayers;
   PlanTraffic traffic;
+  /// There is an entry for each layer of `byLayers`.
   std::vector<LayerEstimate> layers;
+  /// It is empty unless a search has weighed the splits.
+  LayerReasons reasons;
   DeviceUse devices;
   /// The micro-batches of a pipeline; 0 if they are not known.
   int64_t microBatches = 0;
-};
-
-/// The cell is empty if the bytes are not known.
-/// A table with the columns of an estimate before its last.
-struct CostTable : Table {
-  CostTable(std::vector<Column> first, const char *last)
-      : Table{"", "", std::move(first)} {
-    for (const char *name : {"compute ms", "activations ms", "gradients ms",
-                             "exposed ms", "memory MB"})
-      columns.push_back(numberColumn(name));
-    columns.push_back({last});
-  }
-
-  template <typename Costs>
-  void add(std::vector<Cell> cells, const Costs &costs, const Cell &last) {
-    for (double seconds :
-         {costs.compute, costs.activations, costs.gradients, costs.exposed})
-      cells.push_back(millisecondsCell(seconds));
-    cells.insert(cells.end(), {megabytesCell(costs.memory), last});
-    Table::add(std::move(cells));
-  }
 };
 
 /// Returns the chosen plan, its rival without stages, the baselines, and its
@@ -129,7 +114,7 @@ std::string decisionOf(const ChosenPlan &chosen) {
     parts.push_back("a pipeline of " +
                     counted(plan.setup.pipeline.numStages(), "stage"));
   if (plan.grid->shape().numRanks() > 1)
-    parts.push_back(describeParallelism(*chosen.found.graph, chosen.layers));
+    parts.push_back(describeParallelism(*chosen.found.graph, layersOf(plan)));
   if (plan.setup.servers > 0)
     parts.push_back(counted(plan.setup.servers, "parameter server"));
   if (const auto &gossip = plan.setup.gossip)
@@ -156,6 +141,16 @@ std::string stepOf(const FoundPlan &found) {
     text += formatv(", {0:F2} times as fast as data parallel",
                     baseline->seconds() / plan.seconds());
   return text;
+}
+
+/// Returns "" unless other sync methods speed up plain data parallelism.
+std::string bestDataParallelOf(const planner::PlanResult &result) {
+  for (const Candidate &best : result.baselines)
+    if (best.isDataParallel() && best.fits &&
+        1.005 * best.seconds() < result.dataParallel()->seconds())
+      return formatv("{0:F3} ms, {1:F2} times this step", 1e3 * best.seconds(),
+                     best.seconds() / result.chosen.seconds());
+  return "";
 }
 
 std::string memoryOf(const ChosenPlan &chosen) {
@@ -375,69 +370,63 @@ void printSummary(const Printer &out, const ChosenPlan &chosen,
   if (found.result.lowerBound > 0)
     say("optimality gap", gapOf(found.result));
   say("note", describeIdleRanks(found));
+  say("best data parallelism", bestDataParallelOf(found.result));
   say("best usual layout", usualLayoutOf(found));
 }
 
-/// Scripts get every layer with all of its figures.
-void printAllLayers(const Printer &out, const ChosenPlan &chosen) {
-  CostTable table({{"layer"}, {"split"}, {"sync"}}, "why");
-  for (const LayerEstimate &layer : chosen.layers)
-    table.add({layer.layer.empty() ? "(training)" : layer.layer, layer.split,
-               layer.sync},
-              layer, chosen.why(layer));
-  out.line("layers, simulated time per rank and step");
-  out.table(table);
-}
-
-/// Prints the reasons of the layers with which another split would cost most.
-void printReasons(const Printer &out, const ChosenPlan &chosen,
-                  std::vector<LayerRow> rows) {
-  constexpr size_t kMost = 3;
+/// Returns the rows of the table of layers that have a reason.
+std::vector<LayerRow> rowsWithReasons(const ChosenPlan &chosen) {
+  std::vector<LayerRow> rows = foldLayers(chosen.byLayers.layers);
   llvm::erase_if(rows, [&](const LayerRow &row) {
-    return row.decision < 0 || chosen.why(row).empty();
+    return row.isHeading() ||
+           chosen.reasons.lookup(chosen.byLayers.layers[row.layers[0]].name)
+               .empty();
   });
-  llvm::stable_sort(rows, [](const LayerRow &a, const LayerRow &b) {
-    return a.loss > b.loss;
-  });
-  if (rows.empty())
-    return;
-  out.blankLine();
-  out.line(rows.size() <= kMost
-               ? "why"
-               : "why, where the split matters most; --html has all layers");
-  for (const LayerRow &row : llvm::ArrayRef(rows).take_front(kMost))
-    printWrapped(out, "  " + row.name + ": " + chosen.why(row));
+  return rows;
 }
 
-void printLayers(const Printer &out, const ChosenPlan &chosen) {
-  std::vector<LayerRow> rows = foldLayers(*chosen.found.graph, chosen.layers);
-  bool waits = llvm::any_of(rows, [](const LayerRow &row) {
-    return row.activations + row.exposed > 0;
+/// Prints a reason for each combination of a split and a sync method in the
+/// plan, that of the layer with which another split would cost most. If these
+/// are few, the next most costly layers follow.
+void printReasons(const Printer &out, const ChosenPlan &chosen) {
+  constexpr size_t kLeast = 3;
+  std::vector<size_t> all, shown;
+  for (const LayerRow &row : rowsWithReasons(chosen))
+    all.push_back(row.layers.front());
+  llvm::stable_sort(all, [&](size_t a, size_t b) {
+    return chosen.layers[a].loss > chosen.layers[b].loss;
   });
-  Table table;
-  table.columns = {{"layer"},
-                   {"split"},
-                   {"sync"},
-                   numberColumn("compute ms"),
-                   numberColumn("exposed ms"),
-                   numberColumn("memory MB")};
-  for (const LayerRow &row : rows) {
-    std::string label = std::string(2 * size_t(row.depth), ' ') + row.label;
-    if (row.isHeading)
-      table.add({label});
-    else
-      table.add({label, row.split, row.sync, millisecondsCell(row.compute),
-                 waits ? millisecondsCell(row.activations + row.exposed) : "",
-                 megabytesCell(row.memory)});
+  const std::vector<PlannedLayer> &layers = chosen.byLayers.layers;
+  llvm::StringSet<> kinds;
+  llvm::copy_if(all, std::back_inserter(shown), [&](size_t index) {
+    return kinds.insert(layers[index].split + " " + layers[index].sync).second;
+  });
+  for (size_t index : all)
+    if (shown.size() < kLeast && !llvm::is_contained(shown, index))
+      shown.push_back(index);
+  if (shown.empty())
+    return;
+  llvm::sort(shown);
+  out.blankLine();
+  out.line(shown.size() == all.size()
+               ? "why"
+               : "why, for each kind of split; --html has all layers");
+  for (size_t index : shown)
+    printWrapped(out, "  " + layers[index].name + ": " +
+                          chosen.reasons.lookup(layers[index].name));
+}
+
+Table reasonTable(const ChosenPlan &chosen) {
+  Table table{"Reasons",
+              "The search estimates the next best splits, and partita explain "
+              "simulates them. Layers that are not listed follow their "
+              "operands.",
+              {{"layer"}, {"--split", Origin::planned}, {"why"}}};
+  for (const LayerRow &row : rowsWithReasons(chosen)) {
+    const PlannedLayer &layer = chosen.byLayers.layers[row.layers.front()];
+    table.add({row.name, layer.pin, chosen.reasons.lookup(layer.name)});
   }
-  out.line(llvm::Twine("layers, estimated per rank and step") +
-           (llvm::any_of(rows, [](const auto &row) { return row.count > 1; })
-                ? "; figures are sums over the repetitions"
-                : ""));
-  printFitted(out, table, /*indent=*/0, {"split"});
-  if (chosen.plan.setup.pipeline.hasStages())
-    out.line("a rank runs only the layers of its stages");
-  printReasons(out, chosen, std::move(rows));
+  return table;
 }
 
 /// In a plan that shards the domain, names the layers for which tensors are
@@ -491,13 +480,13 @@ void printPlans(const Printer &out, const FoundPlan &found) {
   std::vector<Candidate> plans = plansOf(found);
   if (plans.size() == 1 && !out.isCsv())
     return;
-  CostTable table({{"plan"},
-                   {"grid"},
-                   numberColumn("step ms"),
-                   numberColumn("samples/s"),
-                   numberColumn("estimate ms")},
-                  "times");
-  table.columns.push_back({"note"});
+  Table table;
+  table.columns = {{"plan"}, {"grid"}};
+  for (const char *name :
+       {"step ms", "samples/s", "estimate ms", "compute ms", "activations ms",
+        "gradients ms", "exposed ms", "memory MB"})
+    table.columns.push_back(numberColumn(name));
+  table.columns.insert(table.columns.end(), {{"times"}, {"note"}});
   for (const Candidate &plan : plans) {
     double step = plan.seconds();
     planner::Estimate costs = plan.estimate;
@@ -505,13 +494,15 @@ void printPlans(const Printer &out, const FoundPlan &found) {
       costs.memory = *llvm::max_element(plan.arenas);
     table.add({plan.name, gridOf(plan), plan.fits ? millisecondsCell(step) : "",
                plan.fits ? fixedCell(double(found.graph->batch) / step, 1) : "",
-               millisecondsCell(plan.estimate.seconds)},
-              costs,
-              plan.fits ? fixedCell(step / found.result.chosen.seconds(), 2)
-                        : "does not fit");
-    table.rows.back().cells.emplace_back(!plan.isSimulated()   ? "estimated"
-                                         : plan.isExtrapolated ? "extrapolated"
-                                                               : "");
+               millisecondsCell(costs.seconds), millisecondsCell(costs.compute),
+               millisecondsCell(costs.activations),
+               millisecondsCell(costs.gradients),
+               millisecondsCell(costs.exposed), megabytesCell(costs.memory),
+               plan.fits ? fixedCell(step / found.result.chosen.seconds(), 2)
+                         : "does not fit",
+               !plan.isSimulated()   ? "estimated"
+               : plan.isExtrapolated ? "extrapolated"
+                                     : ""});
   }
   // The parts of the estimate, between the throughput and the last two columns,
   // are for scripts.
@@ -570,23 +561,6 @@ void printSearch(const Printer &out, const ChosenPlan &chosen) {
     printWrapped(out, "diloco: " + gain);
 }
 
-/// Simulates a scheduled program as far as ChosenPlan reads it.
-std::optional<Step> simulateProgram(mlir::ModuleOp module,
-                                    const cost::Machine &machine,
-                                    double jitter) {
-  if (!module)
-    return std::nullopt;
-  Step step;
-  step.classes = cost::simulationOf(module, machine, jitter);
-  step.simulation = cost::simulate(step.classes);
-  if (!step.simulation.error.empty())
-    return std::nullopt;
-  step.devices = deviceUseOf(module, machine, step.classes, step.simulation);
-  step.pipeline = pipelineUseOf(module, machine, step.classes, step.simulation);
-  step.accumulation = describeAccumulation(module);
-  return step;
-}
-
 } // namespace
 
 ModelOptions withPlan(ModelOptions options, const FoundPlan &found) {
@@ -635,20 +609,15 @@ std::string describeIdleRanks(const FoundPlan &found) {
       factor);
 }
 
-void printPlan(const Printer &out, const FoundPlan &found,
-               mlir::ModuleOp scheduled, double jitter,
-               llvm::ArrayRef<std::string> accumulation) {
-  std::optional<Step> step = simulateProgram(scheduled, *found.machine, jitter);
-  ChosenPlan chosen(found, step ? &*step : nullptr);
-  printSummary(out, chosen,
-               step ? llvm::ArrayRef(step->accumulation) : accumulation);
+void printPlan(const Printer &out, const FoundPlan &found, const Step &step) {
+  ChosenPlan chosen(found, step);
+  printSummary(out, chosen, step.accumulation);
   out.blankLine();
-  if (out.isCsv())
-    printAllLayers(out, chosen);
-  else
-    printLayers(out, chosen);
-  if (step && !out.isCsv())
-    printLostSplits(out, chosen, *step);
+  printLayerTable(out, chosen.byLayers, chosen.reasons);
+  if (!out.isCsv())
+    printReasons(out, chosen);
+  if (step.fits() && !out.isCsv())
+    printLostSplits(out, chosen, step);
   printPlans(out, found);
   if (hasStageLoads(chosen.plan)) {
     out.blankLine();
@@ -672,7 +641,7 @@ void printWarning(const std::string &text) {
 
 Report planReport(const std::string &model, const FoundPlan &found,
                   const Step &step) {
-  ChosenPlan chosen(found, step.fits() ? &step : nullptr);
+  ChosenPlan chosen(found, step);
   Facts facts;
   if (step.fits())
     facts = factsOf(step, /*samples=*/0);
@@ -699,39 +668,19 @@ Report planReport(const std::string &model, const FoundPlan &found,
   if (std::string gain = describeDiloco(found); !gain.empty())
     facts.add("gain of DiLoCo", gain);
 
-  Table decisions{"Sharding and gradient sync",
-                  "Other layers follow the sharding of their operands. Layers "
-                  "of repeated blocks are listed once.",
-                  {{"layer"},
-                   numberColumn("count", Origin::none),
-                   {"split", Origin::planned},
-                   {"gradient sync", Origin::planned}}};
-  if (wasSearched(found))
-    decisions.columns.push_back({"why", Origin::simulated});
-  for (const LayerRow &row : foldLayers(*found.graph, chosen.layers))
-    if (row.decision >= 0) {
-      decisions.add({row.name, fixedCell(double(row.count), 0), row.split,
-                     row.sync, chosen.why(row)});
-      decisions.rows.back().cells.resize(decisions.columns.size());
-    }
-
   Report page{"The plan for " + model,
               describePlan(found),
-              {{"Summary", "", {facts, planBars(found)}},
-               {"Decisions", "", {decisions}}}};
-  if (hasStageLoads(chosen.plan))
-    page.sections.back().parts.insert(page.sections.back().parts.begin(),
-                                      stageTable(chosen.plan));
-  if (chosen.devices.isNotable())
-    page.sections.insert(page.sections.begin() + 1,
-                         deviceSection(chosen.devices));
-  if (step.fits()) {
+              {{"Summary", "", {facts, planBars(found)}}}};
+  if (step.fits())
     page.sections.front().parts.emplace_back(gainBars(step, step.gains));
-    addDetails(page, step);
-  } else {
-    page.sections.push_back(
-        {"Timeline", "The step cannot be simulated: " + step.reason});
-  }
+  if (chosen.devices.isNotable())
+    page.sections.push_back(deviceSection(chosen.devices));
+  std::vector<Part> decisions;
+  if (Table reasons = reasonTable(chosen); !reasons.rows.empty())
+    decisions.emplace_back(reasons);
+  if (hasStageLoads(chosen.plan))
+    decisions.emplace_back(stageTable(chosen.plan));
+  addDetails(page, step, std::move(decisions));
   return page;
 }
 

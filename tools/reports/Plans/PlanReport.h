@@ -23,18 +23,17 @@ std::string describeIdleRanks(const planner::FoundPlan &found);
 std::string describeDiloco(const planner::FoundPlan &found);
 
 /// Prints the decision, its step, memory and bottleneck, then its layers with
-/// repeated blocks once each, and the baselines. `scheduled` is the plan's
-/// program, or null; `accumulation` describes its micro-batches, or is empty.
+/// repeated blocks once each, and the baselines. `step` is that of the chosen
+/// plan with its details. If it does not fit, it has only its layers.
 void printPlan(const report::Printer &out, const planner::FoundPlan &found,
-               mlir::ModuleOp scheduled, double jitter,
-               llvm::ArrayRef<std::string> accumulation);
+               const Step &step);
 /// Prints a warning to stderr, as wide as the report at most, unless it is "".
 void printWarning(const std::string &text);
 /// One line for each entry in which two plan files differ.
 void printDifferences(const report::Printer &out, const plan::Plan &before,
                       const plan::Plan &after);
 
-/// `step` is that of the chosen plan, or says why there is none.
+/// `step` is as for `printPlan`, and has its gains.
 report::Report planReport(const std::string &model,
                           const planner::FoundPlan &found, const Step &step);
 

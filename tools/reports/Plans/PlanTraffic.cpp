@@ -25,24 +25,6 @@ static bool communicates(const SimAction &action) {
          (action.kind == SimAction::Kind::call && !action.collective.empty());
 }
 
-/// Returns the layers that only run on classes that reduce no gradient.
-static llvm::StringSet<> unreducedOf(llvm::ArrayRef<cost::SimClass> classes) {
-  llvm::StringSet<> unreduced, reduced;
-  for (const cost::SimClass &program : classes) {
-    bool reduces = program.outer ||
-                   llvm::any_of(program.step, [](const SimAction &action) {
-                     return action.traffic == SimTraffic::gradients ||
-                            action.traffic == SimTraffic::gossip;
-                   });
-    for (const SimAction &action : program.step)
-      for (StringRef layer : llvm::split(action.layer, " + "))
-        (reduces ? reduced : unreduced).insert(layer);
-  }
-  for (StringRef layer : reduced.keys())
-    unreduced.erase(layer);
-  return unreduced;
-}
-
 std::string nameOfCalls(SimTraffic traffic, StringRef collective) {
   std::string kind = collective.str();
   std::replace(kind.begin(), kind.end(), '_', '-');
@@ -119,7 +101,6 @@ PlanTraffic trafficOf(llvm::ArrayRef<cost::SimClass> classes,
   made.exposed =
       (inside + between) / std::max(ranks * simulation.stepSeconds, 1e-12);
   made.isBetweenNodes = between > inside;
-  made.unreduced = unreducedOf(classes);
   return made;
 }
 

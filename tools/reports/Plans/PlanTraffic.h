@@ -10,7 +10,6 @@
 
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "passes/Plan/Search/Search.h"
-#include "llvm/ADT/StringSet.h"
 
 namespace partita::sweep {
 
@@ -32,8 +31,6 @@ struct PlanTraffic {
   std::optional<double> exposed;
   /// True if ranks wait longer for links between nodes than for those inside.
   bool isBetweenNodes = false;
-  /// The layers whose ranks reduce no gradient, as on a stage with one replica.
-  llvm::StringSet<> unreduced;
 
   bool has(cost::SimTraffic traffic) const {
     return llvm::any_of(
@@ -53,7 +50,7 @@ int64_t ranksOf(const planner::Candidate &plan);
 PlanTraffic trafficOf(llvm::ArrayRef<cost::SimClass> classes,
                       const cost::Simulation &simulation);
 
-/// Infers it from the estimate, for a plan too large to have been scheduled.
+/// Infers it from the estimate, for a plan that cannot be scheduled.
 PlanTraffic trafficOf(const planner::Candidate &plan,
                       const cost::Machine &machine);
 

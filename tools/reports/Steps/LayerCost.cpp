@@ -7,8 +7,7 @@
 
 #include "tools/reports/Steps/LayerCost.h"
 #include "dialects/SPMD/IR/LayerNames.h"
-#include "dialects/SPMD/IR/Offload.h"
-#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "tools/reports/Steps/RankProgram.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
@@ -17,81 +16,23 @@ namespace partita::sweep {
 
 namespace {
 
-/// The ranks that are simulated as one, and the operations that they run.
-struct RankProgram {
-  RankProgram(const SimulatedProgram &program, size_t inClass)
-      : simulated(program.classes[inClass]) {
-    for (auto classOp : program.module.get().getOps<spmd::ClassOp>()) {
-      if (llvm::is_contained(classOp.getRanks(), simulated.members.front())) {
-        step = classOp.getFunction(spmd::Phase::step);
-        break;
-      }
-      ++inModule;
-    }
-    if (!step)
-      return;
-    if (!simulated.order.empty())
-      actions = spmd::actionsOf(step);
-    else
-      for (const spmd::FragmentRun &run : cost::simulatedRunsOf(step))
-        llvm::append_range(actions, run.actions);
-  }
-
-  /// Returns null for the actions of the runtime, which have no operation.
-  Operation *operationOf(const cost::SimSpan &span) const {
-    return span.action < actions.size() ? actions[span.action] : nullptr;
-  }
-
-  const cost::SimClass &simulated;
-  /// The place of their class among those of the module.
-  size_t inModule = 0;
-  func::FuncOp step;
-  SmallVector<Operation *> actions;
-};
-
 bool computesLayer(const cost::SimSpan &span, Operation *op, StringRef layer) {
   return span.lane == cost::SimSpan::Lane::compute &&
          isa_and_nonnull<spmd::LaunchOp>(op) &&
          llvm::is_contained(spmd::nodeNames(op->getLoc()), layer);
 }
 
-bool liesInBucket(spmd::BufferOp tensor, spmd::BufferOp bucket) {
-  if (spmd::isOnHost(tensor) != spmd::isOnHost(bucket))
-    return false;
-  auto offset = int64_t(tensor.getOffset() - bucket.getOffset());
-  // A sharded tensor has the address of the rank's shard, which may be empty.
-  if (spmd::ShardAttr shard = tensor.getShardAttr())
-    return offset == 0 && bucket.getShardAttr() &&
-           bucket.getShardAttr().getElements() == shard.getElements();
-  return offset >= 0 && offset < spmd::bufferBytes(bucket);
-}
-
-/// Returns the buckets that hold some of `parameters` or their 16-bit copies,
-/// and whether each holds others too. Addresses decide, since the label of a
-/// bucket lists its first parameters only.
-std::map<int64_t, bool> bucketsHolding(func::FuncOp step,
+/// Returns the buckets that hold some of `parameters`, and whether each holds
+/// others too.
+std::map<int64_t, bool> bucketsHolding(const RankProgram &program,
                                        const llvm::StringSet<> &parameters) {
-  SmallVector<spmd::BufferOp> buckets, own, others;
-  for (auto buffer : step.getOps<spmd::BufferOp>()) {
-    StringRef name = buffer.getName();
-    if (buffer.getPurpose() == spmd::Purpose::downcast)
-      (parameters.contains(name.rsplit('.').first) ? own : others)
-          .push_back(buffer);
-    else if (buffer.getPurpose() == spmd::Purpose::variable)
-      (parameters.contains(name) ? own : others).push_back(buffer);
-    else if (spmd::BucketAttr bucket = buffer.getBucketAttr();
-             bucket && bucket.getHolds() == spmd::BucketContent::parameters)
-      buckets.push_back(buffer);
-  }
+  auto isOwn = [&](const BucketMember &member) {
+    return parameters.contains(member.parameter);
+  };
   std::map<int64_t, bool> found;
-  for (spmd::BufferOp bucket : buckets) {
-    auto isInside = [&](spmd::BufferOp tensor) {
-      return liesInBucket(tensor, bucket);
-    };
-    if (llvm::any_of(own, isInside))
-      found[bucket.getBucketAttr().getNumber()] |=
-          llvm::any_of(others, isInside);
-  }
+  for (const auto &[number, members] : program.membersOfBuckets())
+    if (llvm::any_of(members, isOwn))
+      found[number] = !llvm::all_of(members, isOwn);
   return found;
 }
 
@@ -205,8 +146,8 @@ double LayerCost::exposedSeconds() const {
 int64_t busiestRankFor(const SimulatedProgram &program, StringRef layer) {
   std::vector<RankProgram> ranks;
   ranks.reserve(program.classes.size());
-  for (size_t inClass = 0; inClass < program.classes.size(); ++inClass)
-    ranks.emplace_back(program, inClass);
+  for (const cost::SimClass &simulated : program.classes)
+    ranks.emplace_back(*program.module, simulated);
   std::vector<double> seconds(ranks.size());
   for (const cost::SimSpan &span : program.simulation.spans)
     if (computesLayer(span, ranks[span.inClass].operationOf(span), layer))
@@ -225,12 +166,12 @@ LayerCost layerCostOf(const SimulatedProgram &program,
   };
   auto inClass =
       size_t(llvm::find_if(program.classes, hasRank) - program.classes.begin());
-  RankProgram own(program, inClass);
+  RankProgram own(*program.module, program.classes[inClass]);
   LayerCost sum;
   sum.memory = cost::memoryUseOf(*program.module, own.inModule);
   if (!own.step)
     return sum;
-  std::map<int64_t, bool> buckets = bucketsHolding(own.step, parameters);
+  std::map<int64_t, bool> buckets = bucketsHolding(own, parameters);
   auto addCall = [&](spmd::CommunicateOp call, const cost::SimSpan &span) {
     const cost::SimAction &action = own.simulated.step[span.action];
     LayerCollective made = collectiveOf(call, action, span, machine);

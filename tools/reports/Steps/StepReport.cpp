@@ -7,15 +7,13 @@
 
 #include "tools/reports/Steps/StepReport.h"
 #include "tools/reports/Steps/DeviceReport.h"
+#include "tools/reports/Steps/LayerTable.h"
 #include "tools/reports/Steps/PipelineReport.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FormatVariadic.h"
-#include <map>
 
 using namespace partita::report;
 using llvm::formatv;
-using llvm::StringRef;
 
 namespace partita::sweep {
 
@@ -121,86 +119,6 @@ Facts resultsOf(const Step &step, int64_t samples) {
                        : ""),
               Origin::simulated);
   return facts;
-}
-
-/// What a layer costs: seconds, and from `parameters` on bytes.
-struct LayerSums {
-  enum { forward, backward, communication, exposed, parameters, atPeak, count };
-  std::array<double, count> of = {};
-};
-
-/// By layer. What fused layers have together counts for the first.
-std::map<std::string, LayerSums> layerSums(const Step &step) {
-  std::map<std::string, LayerSums> sums;
-  for (const PlannedLayer &layer : step.layers)
-    sums[layer.name].of[LayerSums::parameters] = layer.parameterBytes;
-  auto sumsOf = [&](StringRef name) -> auto & {
-    while (!sums.count(name.str()) && name.contains(" + "))
-      name = name.rsplit(" + ").first;
-    return sums[name.str()].of;
-  };
-  std::vector<cost::SimLayer> layers;
-  for (size_t leader : cost::leadingClassesOf(step.classes))
-    llvm::append_range(layers, step.simulation.layersOf(leader));
-  for (const cost::SimLayer &layer : layers) {
-    auto &sum = sumsOf(layer.layer);
-    bool isForward = layer.section == "forward" || layer.section == "loss";
-    sum[isForward ? LayerSums::forward : LayerSums::backward] +=
-        layer.compute + layer.update;
-    sum[LayerSums::communication] += layer.communication;
-    sum[LayerSums::exposed] += layer.exposed;
-  }
-  for (const cost::MemoryHolder &holder : step.memoryCurve.atPeak) {
-    StringRef name = holder.name;
-    name.consume_back(".grad");
-    name.consume_back(".recomputed");
-    if (holder.purpose == "temporary")
-      sumsOf(name)[LayerSums::atPeak] += holder.bytes;
-  }
-  return sums;
-}
-
-Table layerCosts(const Step &step) {
-  Table table{"Layers", "Times of one rank of " +
-                            (step.pipeline.hasStages()
-                                 ? "each pipeline rank"
-                                 : "class " + step.classes.front().name) +
-                            ". A fused kernel counts for its first layer; "
-                            "gradient buckets are listed at the end."};
-  table.columns = {
-      {"layer"},
-      {"operation"},
-      {"split", Origin::planned},
-      {"gradient sync", Origin::planned},
-      numberColumn("forward", Origin::simulated, "including the loss"),
-      numberColumn("backward", Origin::simulated, "including the update"),
-      numberColumn("communication", Origin::simulated,
-                   "of activations, halos and unbucketed gradients"),
-      numberColumn("exposed", Origin::simulated, "not overlapped with compute"),
-      numberColumn("parameters", Origin::planned, "before sharding"),
-      numberColumn("at the peak", Origin::planned,
-                   "activations and their gradients on the fullest rank")};
-  auto rowOf = [](const PlannedLayer &layer, const LayerSums &sums) {
-    Row row{{layer.name, layer.op, layer.split, layer.sync}};
-    for (auto [i, value] : llvm::enumerate(sums.of)) {
-      Unit unit = i < LayerSums::parameters ? Unit::seconds : Unit::bytes;
-      row.cells.push_back(value > 0 ? numberCell(value, unit) : "");
-    }
-    return row;
-  };
-  std::map<std::string, LayerSums> sums = layerSums(step);
-  LayerSums total;
-  for (const auto &[name, sum] : sums)
-    for (auto [all, value] : llvm::zip(total.of, sum.of))
-      all += value;
-  table.total = rowOf({"total", "", "", ""}, total);
-  for (const PlannedLayer &layer : step.layers)
-    table.rows.push_back(rowOf(layer, std::exchange(sums[layer.name], {})));
-  for (const auto &[name, sum] : sums)
-    if (*llvm::max_element(sum.of) > 0)
-      table.rows.push_back(
-          rowOf({name.empty() ? "buckets and others" : name, "", "", ""}, sum));
-  return table;
 }
 
 Table collectiveTable(const Step &step,
@@ -345,11 +263,14 @@ void printStep(const Printer &out, const Step &step, int64_t samples) {
     printPipeline(out, step);
   if (step.devices.isNotable())
     printDevices(out, step.devices);
-  if (step.simulation.calls.empty())
-    return;
-  out.line("communication per rank and step, of class " +
-           step.classes.front().name + ", simulated");
-  out.table(collectiveTable(step, /*longestName=*/40));
+  if (!step.simulation.calls.empty()) {
+    out.line("communication per rank and step, of class " +
+             step.classes.front().name + ", simulated");
+    out.table(collectiveTable(step, /*longestName=*/40));
+  }
+  out.blankLine();
+  printLayerTable(out, step.byLayers);
+  out.blankLine();
 }
 
 void printVariants(const Printer &out, const StepResult &step,
@@ -412,13 +333,17 @@ Bars gainBars(const StepResult &step, llvm::ArrayRef<Variant> gains) {
   return bars;
 }
 
-void addDetails(Report &page, const Step &step) {
+void addDetails(Report &page, const Step &step, std::vector<Part> ofLayers) {
+  ofLayers.insert(ofLayers.begin(), layerTable(step.byLayers));
+  page.sections.push_back({"Layers", "", std::move(ofLayers)});
+  if (!step.fits())
+    return page.sections.push_back(
+        {"Timeline", "The step cannot be simulated: " + step.reason});
   if (step.pipeline.hasStages())
     page.sections.push_back(pipelineSection(step));
   page.sections.push_back({"Timeline", "", {timelineOf(step)}});
   if (!step.simulation.calls.empty())
     page.sections.back().parts.emplace_back(collectiveTable(step));
-  page.sections.push_back({"Layers", "", {layerCosts(step)}});
   page.sections.push_back(memorySection(step));
 }
 

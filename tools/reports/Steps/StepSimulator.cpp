@@ -18,14 +18,11 @@
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "passes/Analysis/Simulator/WhatIf.h"
 #include "passes/Partition/MicroBatches.h"
-#include "passes/Plan/Request/LayerSplits.h"
 #include "passes/Plan/Request/PlanWriter.h"
-#include "passes/Plan/Request/SyncText.h"
 #include "runtime/text/Quantity.h"
 #include "tools/reports/Steps/WaitingAdvice.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <chrono>
 
@@ -62,55 +59,6 @@ std::string emptyShards(ModuleOp planned) {
           .str();
   }
   return "";
-}
-
-std::vector<PlannedLayer> layersOf(ModuleOp planned) {
-  // Bytes and synchronisation of the parameters that a node reads.
-  llvm::StringMap<std::pair<double, std::string>> parameters;
-  SymbolTable symbols(planned);
-  std::optional<dist::GossipChoice> gossip =
-      dist::PlanSettings::of(planned).gossip;
-  if (auto step = planned.lookupSymbol<func::FuncOp>("step"))
-    step.walk([&](nn::ReadOp read) {
-      auto variable = symbols.lookup<nn::VariableOp>(read.getVariable());
-      if (!variable ||
-          !llvm::is_contained({nn::Role::parameter, nn::Role::frozen},
-                              variable.getRole()))
-        return;
-      std::string sync;
-      if (auto attr = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
-        if (!attr.getAxes().empty())
-          sync = gossip ? gossip->method->name.str()
-                        : plan::syncText(attr.getMethod(), attr.getAlgorithm());
-      double bytes = double(variable.getTensorType().getNumElements()) * 4;
-      llvm::StringSet<> seen;
-      for (Operation *user : read->getUsers()) {
-        std::string layer = plan::layerName(user->getLoc());
-        if (layer.empty() || !seen.insert(layer).second)
-          continue;
-        auto &[sum, text] = parameters[layer];
-        sum += bytes;
-        if (!sync.empty() && !StringRef(text).contains(sync))
-          text += (text.empty() ? "" : ", ") + sync;
-      }
-    });
-  std::vector<PlannedLayer> layers;
-  for (const auto &[name, layer] : plan::layersOf(planned)) {
-    PlannedLayer planned;
-    planned.name = name;
-    const plan::LayerOp *main = &layer.ops.front();
-    for (const plan::LayerOp &op : llvm::reverse(layer.ops))
-      if (!op.follows)
-        main = &op;
-    planned.op = main->op->getName().stripDialect().str();
-    if (std::optional<plan::SplitItems> items = plan::describeLayer(layer))
-      planned.split = plan::printSplit(*items);
-    auto it = parameters.find(name);
-    if (it != parameters.end())
-      std::tie(planned.parameterBytes, planned.sync) = it->second;
-    layers.push_back(std::move(planned));
-  }
-  return layers;
 }
 
 std::string describeGossip(ModuleOp module, const cost::Machine &machine,
@@ -261,7 +209,7 @@ bool StepSimulator::partition(ModuleOp module, PipelineOptions &options) {
   if (std::string empty = wasPlanned ? "" : emptyShards(module); !empty.empty())
     return succeeded(emitError(UnknownLoc::get(&context), empty));
   if (phaseOf(module) == Phase::plan)
-    layers = layersOf(module);
+    layers = plannedLayersOf(module);
   return advance(module, Phase::spmd, options);
 }
 
@@ -330,56 +278,67 @@ Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
   if (!module)
     return step;
   auto watch = stopwatch(timings["simulate"]);
-  step.ranks = cost::ranksOf(module);
-  step.grid = describeGrid(module);
   step.search = search;
-  step.layers = layers;
-  step.accumulation = describeAccumulation(module);
-  for (auto [i, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>()))
-    if (auto bytes = double(classOp.getArenaBytes().value_or(0));
-        bytes > step.memory) {
-      step.memory = bytes;
-      step.largestClass = i;
-    }
-  step.memoryUse = cost::memoryUseOf(module, step.largestClass);
-  step.hourPrice =
-      cost::selectDevices(step.machine, cost::devicesOf(module)).price();
   step.jitter = options.pipeline.jitter;
-  step.classes = cost::simulationOf(module, step.machine, step.jitter);
-  const cost::Simulation &simulation = step.simulation =
-      cost::simulate(step.classes);
-  if (!simulation.error.empty()) {
-    step.reason = simulation.error;
-    step.errors = "partita: error: " + simulation.error + "\n";
+  step.simulate(module);
+  if (!step.fits())
     return step;
+  step.addGains(module);
+  if (withDetails) {
+    step.addDetails(module, layers);
+    step.devices.explainBy(searched);
   }
-  step.seconds = simulation.stepSeconds;
-  step.utilisation = *llvm::min_element(simulation.utilisation);
-  step.communication = simulation.totalSeconds();
-  step.exposed = simulation.exposedSeconds();
-  step.networkPeak = simulation.networkPeak;
-  step.gossip = describeGossip(module, step.machine, simulation);
-  step.pipeline = pipelineUseOf(module, step.machine, step.classes, simulation);
-  step.hostMemory = cost::fullestHostOf(module, step.machine).bytes;
-  std::vector<cost::Resource> resources = cost::resourcesOf(step.machine);
-  if (step.hostMemory > 0)
+  return step;
+}
+
+void Step::simulate(ModuleOp scheduled) {
+  ranks = cost::ranksOf(scheduled);
+  grid = describeGrid(scheduled);
+  accumulation = describeAccumulation(scheduled);
+  for (auto [i, classOp] : llvm::enumerate(scheduled.getOps<spmd::ClassOp>()))
+    if (auto bytes = double(classOp.getArenaBytes().value_or(0));
+        bytes > memory) {
+      memory = bytes;
+      largestClass = i;
+    }
+  memoryUse = cost::memoryUseOf(scheduled, largestClass);
+  hourPrice = cost::selectDevices(machine, cost::devicesOf(scheduled)).price();
+  classes = cost::simulationOf(scheduled, machine, jitter);
+  simulation = cost::simulate(classes);
+  if (!simulation.error.empty()) {
+    reason = simulation.error;
+    errors = "partita: error: " + simulation.error + "\n";
+    return;
+  }
+  seconds = simulation.stepSeconds;
+  utilisation = *llvm::min_element(simulation.utilisation);
+  communication = simulation.totalSeconds();
+  exposed = simulation.exposedSeconds();
+  networkPeak = simulation.networkPeak;
+  gossip = describeGossip(scheduled, machine, simulation);
+  pipeline = pipelineUseOf(scheduled, machine, classes, simulation);
+  hostMemory = cost::fullestHostOf(scheduled, machine).bytes;
+}
+
+void Step::addGains(ModuleOp scheduled) {
+  std::vector<cost::Resource> resources = cost::resourcesOf(machine);
+  if (hostMemory > 0)
     resources.push_back(cost::Resource::hostLink);
   for (cost::Resource resource : resources) {
-    cost::Machine better = cost::withMore(step.machine, resource, 2);
+    cost::Machine better = cost::withMore(machine, resource, 2);
     cost::Simulation other = cost::simulate(cost::withMore(
-        cost::simulationOf(module, better, step.jitter), resource, 2));
-    step.gains.push_back(
-        {cost::nameOf(resource).str(), other.stepSeconds, step.batch});
+        cost::simulationOf(scheduled, better, jitter), resource, 2));
+    gains.push_back({cost::nameOf(resource).str(), other.stepSeconds, batch});
   }
-  if (!withDetails)
-    return step;
-  step.memoryCurve =
-      cost::memoryCurveOf(module, step.classes, simulation, step.largestClass);
-  step.devices = deviceUseOf(module, step.machine, step.classes, simulation);
-  step.devices.explainBy(searched);
-  step.warning =
-      describeWaiting(module, step.machine, step.classes, simulation);
-  return step;
+}
+
+void Step::addDetails(ModuleOp scheduled, std::vector<PlannedLayer> layers) {
+  memoryCurve =
+      cost::memoryCurveOf(scheduled, classes, simulation, largestClass);
+  byLayers = divideByLayers(std::move(layers), scheduled, classes, simulation,
+                            memoryCurve);
+  devices = deviceUseOf(scheduled, machine, classes, simulation);
+  warning = describeWaiting(scheduled, machine, classes, simulation);
 }
 
 } // namespace partita::sweep

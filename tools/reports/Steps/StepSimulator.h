@@ -18,6 +18,7 @@
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "tools/frontend/Model.h"
 #include "tools/reports/Steps/DeviceUse.h"
+#include "tools/reports/Steps/LayerFigures.h"
 #include "tools/reports/Steps/PipelineUse.h"
 #include "llvm/ADT/MapVector.h"
 #include <array>
@@ -25,13 +26,6 @@
 namespace partita::sweep {
 
 using frontend::ModelOptions;
-
-/// A layer as it was planned.
-struct PlannedLayer {
-  std::string name, op, split, sync;
-  /// Bytes of its parameters in the whole model.
-  double parameterBytes = 0;
-};
 
 /// The step under other conditions, for comparison.
 struct Variant {
@@ -93,13 +87,21 @@ struct Step : StepResult {
   cost::Machine machine;
   std::vector<cost::SimClass> classes;
   cost::Simulation simulation;
-  std::vector<PlannedLayer> layers;
+  StepByLayers byLayers;
   DeviceUse devices;
   /// The class with the largest arena, and its use of it.
   size_t largestClass = 0;
   cost::MemoryCurve memoryCurve;
   /// Why the devices wait for most of the step, or "" (WaitingAdvice.h).
   std::string warning;
+
+  /// Simulates a scheduled program on `machine` with `jitter`. The other two
+  /// add to a step that fits.
+  void simulate(mlir::ModuleOp scheduled);
+  /// Fills in `gains`, which takes a simulation for each resource.
+  void addGains(mlir::ModuleOp scheduled);
+  /// Fills in the layers, the devices, the memory curve and the warning.
+  void addDetails(mlir::ModuleOp scheduled, std::vector<PlannedLayer> layers);
 };
 
 class StepSimulator {

@@ -178,17 +178,6 @@ private:
 
 } // namespace
 
-bool mayWaitMostly(const planner::Candidate &plan) {
-  // An estimate knows no contention.
-  constexpr double kMargin = 0.1;
-  double ranks = 0, idle = 0;
-  for (const planner::GroupLoad &group : plan.groups) {
-    ranks += double(group.ranks);
-    idle += double(group.ranks) * group.idle;
-  }
-  return idle > (kMostWaiting - kMargin) * ranks;
-}
-
 std::string describeWaiting(ModuleOp module, const cost::Machine &machine,
                             const std::vector<cost::SimClass> &classes,
                             const cost::Simulation &simulation) {

@@ -10,13 +10,8 @@
 
 #include "mlir/IR/BuiltinOps.h"
 #include "passes/Analysis/Simulator/Simulator.h"
-#include "passes/Plan/Search/Candidate.h"
 
 namespace partita::sweep {
-
-/// Whether the search's figures come close enough to a warning to simulate the
-/// plan for it.
-bool mayWaitMostly(const planner::Candidate &plan);
 
 /// Returns how long the devices wait, for what, and what to try; or "" if they
 /// wait for half of the step at most. `module` is scheduled.

@@ -69,9 +69,11 @@ td:first-child { min-width: 9rem; overflow-wrap: anywhere; }
 td:last-child:not(.n) { max-width: 42rem; }
 td.n, th.n { text-align: right; padding: .22rem .35rem .22rem .9rem; }
 td.n { white-space: nowrap; font-variant-numeric: tabular-nums; }
+.n + td:not(.n), .n + th:not(.n) { padding-left: .9rem; }
+.lines td + td:not(.n) { min-width: 0; white-space: nowrap; }
 tr.marked td { background: var(--chosen); }
 tfoot td { font-weight: 600; border-top: 1px solid var(--soft); }
-th .origin { display: table; margin-top: .1rem; }
+th .origin { display: block; width: fit-content; margin-top: .1rem; }
 th.n .origin { margin-left: auto; }
 .sortable th { cursor: pointer; }
 th[aria-sort=ascending]::after { content: " \2191"; }

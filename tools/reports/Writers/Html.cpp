@@ -73,7 +73,8 @@ void writePart(Markup &out, const Table &table) {
   }
   out.open("div", {{"class", table.rows.size() > kTallTable ? "scroll tall"
                                                             : "scroll"}});
-  out.open("table", {{"class", table.rows.size() > 1 ? "sortable" : ""}});
+  std::string style = table.rows.size() > 1 ? "sortable" : "";
+  out.open("table", {{"class", style + (table.keepsLines ? " lines" : "")}});
   out.open("thead");
   out.open("tr");
   for (const Column &column : table.columns) {

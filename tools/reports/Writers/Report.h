@@ -106,6 +106,8 @@ struct Table {
   std::vector<Row> rows = {};
   /// A last row that is not sorted; may be empty.
   Row total = {};
+  /// If true, a page breaks lines in the first column only.
+  bool keepsLines = false;
 
   void add(std::vector<Cell> cells, bool isMarked = false) {
     rows.push_back({std::move(cells), isMarked});

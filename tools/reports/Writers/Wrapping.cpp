@@ -93,7 +93,7 @@ void printWrapped(const Printer &out, const llvm::Twine &text) {
 }
 
 void printFitted(const Printer &out, Table table, unsigned indent,
-                 llvm::ArrayRef<StringRef> movable) {
+                 llvm::ArrayRef<StringRef> movable, StringRef dispensable) {
   if (out.isCsv())
     return out.table(table, indent);
   if (!table.total.cells.empty())
@@ -118,6 +118,15 @@ void printFitted(const Printer &out, Table table, unsigned indent,
         each.breakTitle();
     return narrow;
   };
+  if (!dispensable.empty() &&
+      widthOf(withBrokenTitles(), kReadable) > available) {
+    std::vector<FittedColumn> all = columns;
+    std::erase_if(columns, [&](const FittedColumn &each) {
+      return each.column.title == dispensable;
+    });
+    if (widthOf(withBrokenTitles(), kReadable) > available)
+      columns = std::move(all);
+  }
   for (StringRef title : movable) {
     auto found = llvm::find_if(
         columns, [&](const auto &each) { return each.column.title == title; });

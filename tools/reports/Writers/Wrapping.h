@@ -25,9 +25,11 @@ void printWrapped(const Printer &out, const llvm::Twine &text);
 
 /// Prints a table without its empty columns. As far as it is too wide, titles
 /// take two lines, the columns with the titles in `movable` go below their rows
-/// in that order, and the longest texts are shortened.
+/// in that order, and the longest texts are shortened. The column `dispensable`
+/// is left out if that keeps each row on one line.
 void printFitted(const Printer &out, Table table, unsigned indent,
-                 llvm::ArrayRef<llvm::StringRef> movable = {});
+                 llvm::ArrayRef<llvm::StringRef> movable = {},
+                 llvm::StringRef dispensable = "");
 
 } // namespace partita::report
 

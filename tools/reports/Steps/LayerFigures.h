@@ -1,0 +1,70 @@
+//===- LayerFigures.h - a simulated step by layers --------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Divides the time of a simulated step among the layers, so that each second
+// counts once. A wait counts for the layer whose collective runs meanwhile, and
+// not for the layer that is held up. The time of a bucket is divided among its
+// parameters by their bytes. A fused launch counts for its first main layer.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_REPORTS_STEPS_LAYERFIGURES_H
+#define PARTITA_TOOLS_REPORTS_STEPS_LAYERFIGURES_H
+
+#include "passes/Analysis/Simulator/MemoryCurve.h"
+#include "tools/reports/Steps/PlannedLayers.h"
+
+namespace partita::sweep {
+
+/// What a rank spends on a layer in one step.
+struct LayerFigures {
+  /// Seconds of computation. `forward` includes the loss. `backward` includes
+  /// recomputation, and the update as far as the compute stream runs it or
+  /// waits for it.
+  double forward = 0, backward = 0;
+  /// Seconds of the collectives for its activations, and for its parameters and
+  /// their gradients.
+  double activations = 0, gradients = 0;
+  /// Seconds in which the compute stream waits for these, or for host memory.
+  double exposed = 0;
+  /// Bytes on the fullest rank when most memory is in use.
+  double memory = 0;
+
+  double compute() const { return forward + backward; }
+  void add(const LayerFigures &other, double share = 1);
+};
+
+struct StepByLayers {
+  std::vector<PlannedLayer> layers;
+  /// There is an entry for each of `layers`.
+  std::vector<LayerFigures> figures;
+  /// What belongs to no layer, and the time in which the ranks of a pipeline
+  /// wait for other stages.
+  LayerFigures others, betweenStages;
+  /// The ranks whose times these are: one, or one of each pipeline rank.
+  /// Without a simulation there is none.
+  std::vector<int64_t> ranks;
+  double stepSeconds = 0;
+  /// The part of all `exposed` seconds that is for host memory.
+  double hostWaits = 0;
+
+  /// A rank of a pipeline has only some layers, so there they have no memory.
+  bool hasMemory() const { return ranks.size() == 1; }
+  LayerFigures total() const;
+};
+
+/// `memory` is that of the fullest rank. If the program was stored after its
+/// plan phase, `layers` is empty, and the launches stand for them.
+StepByLayers divideByLayers(std::vector<PlannedLayer> layers,
+                            mlir::ModuleOp scheduled,
+                            const std::vector<cost::SimClass> &classes,
+                            const cost::Simulation &simulation,
+                            const cost::MemoryCurve &memory);
+
+} // namespace partita::sweep
+
+#endif // PARTITA_TOOLS_REPORTS_STEPS_LAYERFIGURES_H
