@@ -21,6 +21,7 @@ set(CMAKE_CUDA_HOST_COMPILER
 # The system's headers and libraries belong to another C library.
 set(CMAKE_IGNORE_PREFIX_PATH / /usr /usr/local)
 list(APPEND CMAKE_PREFIX_PATH "${PARTITA_TOOLCHAIN}"
+  "${PARTITA_TOOLCHAIN}/graphviz"
   "${PARTITA_TOOLCHAIN}/x86_64-conda-linux-gnu/sysroot/usr")
 set(CMAKE_INSTALL_LIBDIR lib CACHE PATH "Where libraries are installed")
 # tools/run-tests installs PyTorch and ONNX into this Python.

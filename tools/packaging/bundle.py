@@ -17,6 +17,9 @@ from toolchain import TRIPLE, BuildError, run
 LIBRARIES = Path("lib/partita")
 OPEN_MPI = Path("libexec/openmpi")
 
+# These folders of the toolchain have shared libraries.
+TOOLCHAIN_LIBRARIES = ("lib", "graphviz/lib", "graphviz/lib/graphviz")
+
 CUDA_PLACES = (
     "/usr/local/cuda/lib64",
     "/usr/lib/x86_64-linux-gnu",
@@ -97,14 +100,20 @@ class Bundle:
         for binary in binaries:
             needed = output_of(self.patchelf, "--print-needed", binary)
             for name in needed.split():
-                if (self.toolchain / "lib" / name).exists():
+                if self.find_library(name):
                     self.add_library(name, place)
+
+    def find_library(self, name: str) -> Path | None:
+        paths = (self.toolchain / at / name for at in TOOLCHAIN_LIBRARIES)
+        return next(filter(Path.exists, paths), None)
 
     def add_library(self, name: str, place: Path) -> None:
         if not any(
             (self.prefix / at / name).exists() for at in (LIBRARIES, place)
         ):
-            source = self.toolchain / "lib" / name
+            source = self.find_library(name)
+            if not source:
+                raise BuildError(f"{self.toolchain} has no library {name}")
             self.copy(source, place / name)
             self.add_libraries_of([source], place)
 
@@ -199,9 +208,12 @@ class Bundle:
         """Adds the licence of each package that has given code, and a list."""
         folder = self.prefix / "share/doc/partita/licenses"
         listed = []
-        for record in sorted(self.toolchain.glob("conda-meta/*.json")):
+        for record in [
+            *sorted(self.toolchain.glob("conda-meta/*.json")),
+            *sorted(self.toolchain.glob("graphviz/conda-meta/*.json")),
+        ]:
             package = json.loads(record.read_text())
-            files = {self.toolchain / name for name in package["files"]}
+            files = {record.parents[1] / name for name in package["files"]}
             if package["name"] not in COMPILED_IN and not files & self.sources:
                 continue
             texts = Path(package["extracted_package_dir"], "info/licenses")

@@ -70,7 +70,7 @@ def cached(name: str, pins: list[Path], fill: Callable[[Path], None]) -> Path:
     return directory
 
 
-def install_with_rattler(specs: list[str], prefix: Path) -> None:
+def install_with_rattler(specs: list[str], prefix: Path, alone: bool) -> None:
     """Serves machines without a conda client, through conda's own library."""
     with tempfile.TemporaryDirectory() as scratch:
         pip = (sys.executable, "-m", "pip", "install", "--quiet")
@@ -82,27 +82,33 @@ def install_with_rattler(specs: list[str], prefix: Path) -> None:
         import rattler
 
         async def install() -> None:
-            system = rattler.VirtualPackage.detect()
             # Only MatchSpec reads conda's form, name=version=build.
-            records = await rattler.solve(
-                ["conda-forge"],
-                [rattler.MatchSpec(spec) for spec in specs],
-                virtual_packages=system,
-            )
+            wanted = [rattler.MatchSpec(spec) for spec in specs]
+            if alone:
+                (records,) = await rattler.Gateway().query(
+                    ["conda-forge"], ["linux-64"], wanted, recursive=False
+                )
+            else:
+                system = rattler.VirtualPackage.detect()
+                records = await rattler.solve(
+                    ["conda-forge"], wanted, virtual_packages=system
+                )
             await rattler.install(records, prefix, show_progress=False)
 
         asyncio.run(install())
 
 
-def install_conda(pins: Path, prefix: Path) -> None:
+def install_conda(pins: Path, prefix: Path, alone: bool = False) -> None:
+    """With `alone`, the pinned packages come without their dependencies."""
     lines = pins.read_text().splitlines()
     specs = [line for line in lines if line and not line.startswith("#")]
     client = shutil.which("micromamba") or shutil.which("mamba")
     if not client:
-        return install_with_rattler(specs, prefix)
+        return install_with_rattler(specs, prefix, alone)
     run(
         *(client, "create", "--yes", "--quiet", "--prefix", prefix),
         *("--override-channels", "--channel", "conda-forge", *specs),
+        *["--no-deps"] * alone,
     )
 
 
@@ -118,9 +124,11 @@ def compilers() -> Path:
     def fill(prefix: Path) -> None:
         install_conda(HERE / "conda.txt", prefix)
         install_conda(HERE / "conda-nvcc.txt", prefix / "nvcc-host")
+        graphviz = HERE / "conda-graphviz.txt"
+        install_conda(graphviz, prefix / "graphviz", alone=True)
         pip_install(prefix, "--requirement", HERE / "pypi.txt")
 
-    pins = ("conda.txt", "conda-nvcc.txt", "pypi.txt")
+    pins = ("conda.txt", "conda-nvcc.txt", "conda-graphviz.txt", "pypi.txt")
     return cached("toolchain", [HERE / name for name in pins], fill)
 
 

@@ -86,8 +86,10 @@ bool writeFile(const std::string &path, Writer write);
 bool writeOutput(const llvm::Twine &what, const std::string &path,
                  Writer write);
 bool makeDirectory(const std::string &path);
-/// Writes the curves of a --metrics file as an HTML page.
+/// Writes the curves of a --metrics file as an HTML page. Unless `trace` is "",
+/// it adds that file's timeline for the program in the directory `source`.
 bool writeTrainingReport(const std::string &name, const std::string &metrics,
+                         const std::string &trace, const std::string &source,
                          const std::string &html);
 
 } // namespace partita::driver

@@ -177,7 +177,8 @@ int runPlan(const Words &words) {
             CommandLine::Path::outputFile)
       .common("write the plan file, for --plan");
   line.text("--html", "FILE",
-            "write an HTML report: decisions, timeline, memory over time, and "
+            "write an HTML report: graph, decisions, timeline, memory over "
+            "time, and "
             "charts of --what-if",
             html, CommandLine::Path::outputFile)
       .common("write an HTML report");

@@ -80,7 +80,8 @@ SimulateCommand::SimulateCommand()
   text("--csv", "FILE", "write the results as CSV, in seconds and bytes", csv,
        Path::outputFile);
   text("--html", "FILE",
-       "write an HTML report: timeline, memory over time, layers, and charts "
+       "write an HTML report: graph, layers, timeline, memory over time, and "
+       "charts "
        "of sweeps",
        html, Path::outputFile)
       .common("write an HTML report");

@@ -99,7 +99,9 @@ public:
   }
 
   bool writeReport(const std::string &metrics) const override {
-    if (!writeTrainingReport(compiler.modelName(), metrics, report))
+    if (!writeTrainingReport(compiler.modelName(), metrics,
+                             programFlags.find("--trace").value_or(""),
+                             runDirectory + "/program/train.src", report))
       return false;
     say("report", report);
     return true;
@@ -150,7 +152,8 @@ void addRunOptions(Command &line, launch::Training &training) {
             training.trainedModel, Path::outputFile)
       .common("the trained model (default: in the run directory)");
   line.text("--html", "FILE",
-            "the report with the run's curves (default: report.html in the run "
+            "the report with the run's curves, and with --trace its timeline "
+            "(default: report.html in the run "
             "directory)",
             training.report, Path::outputFile);
   line.text(

@@ -20,15 +20,18 @@ partita_add_library(PartitaSimulationReports
   Steps/LayerBlocks.cpp
   Steps/LayerCost.cpp
   Steps/LayerFigures.cpp
+  Steps/LayerGraph.cpp
   Steps/LayerTable.cpp
   Steps/PipelineReport.cpp
   Steps/PipelineUse.cpp
   Steps/PlannedLayers.cpp
   Steps/RankProgram.cpp
+  Steps/RunReport.cpp
   Steps/StepReport.cpp
   Steps/StepSimulator.cpp
+  Steps/StepTimeline.cpp
   Steps/WaitingAdvice.cpp
   Sweeps/Sweep.cpp
   Sweeps/SweepKeys.cpp
   Sweeps/SweepReport.cpp
-  LINK PartitaFrontend PartitaReport PartitaSimulator)
+  LINK PartitaCompare PartitaFrontend PartitaReport PartitaSimulator)

@@ -66,6 +66,11 @@ def defaults():
     os.remove("net.run/trained.onnx")
     train(*TWO, run=None, saying="exported")
     assert metric("step", "net.run") == list(range(1, 501))
+    assert "With --trace FILE" in Path("net.run/report.html").read_text()
+    train(*TWO, "--steps", 4, "--trace", "trace.json", run="traced")
+    page = Path("traced/report.html").read_text()
+    for text in "Curves", "rank 0, measured", "rank 0, simulated", "bucket 0":
+        assert text in page, text
 
 
 def cache():

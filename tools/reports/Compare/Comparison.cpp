@@ -216,6 +216,7 @@ private:
         llvm::any_of(trace.droppedSpans, [](int64_t n) { return n > 0; });
     std::vector<std::vector<double>> seconds(rows.size()), waits(rows.size());
     std::vector<double> lengths, waiting;
+    std::vector<int64_t> numbers;
     for (int64_t step : wholeSteps()) {
       Sums sums;
       sums.seconds.resize(rows.size());
@@ -226,6 +227,7 @@ private:
           continue;
         return fail("does not follow the program's schedule: " + reason);
       }
+      numbers.push_back(step);
       lengths.push_back(sums.step);
       waiting.push_back(sums.waiting);
       for (size_t i = 0; i < rows.size(); ++i) {
@@ -243,6 +245,10 @@ private:
       return result.isPeriodic ? meanOf(values) : medianOf(values);
     };
     result.step.measured = typicalOf(lengths);
+    auto typical = std::ranges::min_element(lengths, {}, [&](double length) {
+      return std::abs(length - result.step.measured);
+    });
+    result.typicalStep = numbers[size_t(typical - lengths.begin())];
     result.fastest = *std::min_element(lengths.begin(), lengths.end());
     result.slowest = *std::max_element(lengths.begin(), lengths.end());
     result.waiting.measured = typicalOf(waiting);

@@ -23,6 +23,7 @@
 #include "mlir/IR/BuiltinOps.h"
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "tools/reports/Compare/Trace.h"
+#include "tools/reports/Writers/Report.h"
 
 namespace llvm {
 class raw_ostream;
@@ -70,6 +71,8 @@ struct Comparison {
   /// Of the measured steps.
   int64_t steps = 0;
   double fastest = 0, slowest = 0;
+  /// The number of the step whose time is closest to `step.measured`.
+  int64_t typicalStep = 0;
   /// Steps differ by design, so measured times are means and not medians.
   bool isPeriodic = false;
   /// In the order of the simulated step. Without layers on GPUs, whose kernels
@@ -95,6 +98,11 @@ llvm::Expected<Comparison> compare(mlir::ModuleOp module,
                                    const std::vector<cost::SimClass> &classes,
                                    const cost::Simulation &simulation,
                                    const Trace &trace);
+
+/// Returns the program, its ranks and its batch.
+std::string describeRun(const Trace &trace);
+/// Returns the times of layers and collectives, and their sums.
+report::Table tableOf(const Comparison &comparison);
 
 /// For people; for tables; for programs.
 void printText(const Comparison &comparison, const Trace &trace,

@@ -50,20 +50,28 @@ static std::vector<std::pair<const char *, Pair>> sumsOf(const Comparison &of) {
           {"step", of.step}};
 }
 
-static report::Table timesOf(const Comparison &comparison) {
-  report::Table table;
-  table.columns = {{"layer or collective"},  {"in"},
-                   numberColumn("count"),    numberColumn("simulated"),
-                   numberColumn("measured"), numberColumn("residual"),
-                   numberColumn("share %"),  {"constants"}};
+report::Table tableOf(const Comparison &comparison) {
+  using report::Origin;
+  report::Table table{"Milliseconds per step",
+                      "Averages over the ranks. A collective counts from when "
+                      "its last rank joins."};
+  table.columns = {{"layer or collective"},
+                   {"in"},
+                   numberColumn("count", Origin::none),
+                   numberColumn("simulated", Origin::none),
+                   numberColumn("measured", Origin::none),
+                   numberColumn("residual", Origin::none),
+                   numberColumn("share %", Origin::measured),
+                   {"constants"}};
   auto add = [&](const std::string &name, const Pair &pair,
                  const Row *row = nullptr, const std::string &in = "") {
-    table.add(
-        {(row ? "  " : "") + shown(name), shown(in),
-         row ? fixedCell(row->count, 1) : "", millisecondsCell(pair.predicted),
-         millisecondsCell(pair.measured), millisecondsCell(pair.residual()),
-         fixedCell(100 * shareOf(comparison, pair), 1),
-         row ? cost::nameOf(row->basis).str() : ""});
+    table.add({name, in, row ? fixedCell(row->count, 1) : "",
+               millisecondsCell(pair.predicted),
+               millisecondsCell(pair.measured),
+               millisecondsCell(pair.residual()),
+               fixedCell(100 * shareOf(comparison, pair), 1),
+               row ? cost::nameOf(row->basis).str() : ""},
+              /*isMarked=*/!row);
   };
   for (const Row &row : comparison.layers)
     add(row.layer, row.seconds, &row,
@@ -88,12 +96,16 @@ static report::Table timesOf(const Comparison &comparison) {
   return table;
 }
 
+std::string describeRun(const Trace &trace) {
+  return formatv("{0}, {1} rank(s) as {2}, {3} thread(s) each, global batch "
+                 "{4}, on {5}",
+                 shown(trace.program), trace.ranks, shown(trace.ranksAre),
+                 trace.threads, trace.batch, shown(trace.device));
+}
+
 void printText(const Comparison &comparison, const Trace &trace,
                llvm::raw_ostream &os) {
-  os << formatv("run         {0}, {1} rank(s) as {2}, {3} thread(s) each, "
-                "global batch {4}, on {5}\n",
-                shown(trace.program), trace.ranks, shown(trace.ranksAre),
-                trace.threads, trace.batch, shown(trace.device));
+  os << "run         " << describeRun(trace) << '\n';
   os << formatv("step        {0:F3} ms simulated, {1:F3} ms measured ({7} "
                 "of {2} {3}, {4:F3} to {5:F3}); accuracy {6:F1} %\n",
                 1e3 * comparison.step.predicted, 1e3 * comparison.step.measured,
@@ -105,7 +117,12 @@ void printText(const Comparison &comparison, const Trace &trace,
         "when its last rank joins\n";
   if (!comparison.hasLayers)
     os << "  kernels of a GPU are not timed; layers cannot be compared\n";
-  report::Printer(os).table(timesOf(comparison));
+  report::Table table = tableOf(comparison);
+  for (report::Row &row : table.rows) {
+    row.cells[0] = (row.isMarked ? "" : "  ") + shown(row.cells[0].text);
+    row.cells[1] = shown(row.cells[1].text);
+  }
+  report::Printer(os).table(table);
 
   int64_t least = *llvm::min_element(comparison.arenaBytes),
           most = *llvm::max_element(comparison.arenaBytes);

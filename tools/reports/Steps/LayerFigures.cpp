@@ -52,6 +52,7 @@ public:
                const cost::Simulation &simulation) {
     using Lane = cost::SimSpan::Lane;
     buckets = program.membersOfBuckets();
+    findOperands(program);
     // The waits for copies, and what is left of all waits once the work of the
     // comm stream has explained its part.
     std::vector<const cost::SimSpan *> copies;
@@ -84,8 +85,8 @@ public:
   void addMemory(const cost::MemoryCurve &curve) {
     double sharded = 0, parameters = 0;
     for (const cost::MemoryHolder &holder : curve.atPeak)
-      if (LayerFigures *owner = ownerOfBuffer(holder.name))
-        owner->memory += holder.bytes;
+      if (std::optional<size_t> layer = layerOfBuffer(holder.name))
+        made.figures[*layer].memory += holder.bytes;
       else if (llvm::is_contained({"parameter", "gradient", "optimizer state"},
                                   holder.purpose))
         sharded += holder.bytes;
@@ -115,6 +116,8 @@ private:
                                                        : figures.gradients) =
           span.total();
       figures.exposed = exposed;
+      if (action.traffic == cost::SimTraffic::activations)
+        addReshard(span, cast<spmd::CommunicateOp>(op));
     }
     charge(op, figures);
   }
@@ -149,6 +152,38 @@ private:
       ownerOf(member.parameter).add(figures, (member.bytes + 1) / bytes);
   }
 
+  /// A collective often works on a staging buffer, into which a launch has
+  /// packed its operand.
+  void findOperands(const RankProgram &program) {
+    llvm::DenseMap<Value, Value> packed;
+    for (Operation *op : program.actions)
+      if (auto launch = dyn_cast<spmd::LaunchOp>(op);
+          launch && launch.getKernel() == spmd::LaunchOp::kPack) {
+        packed[launch.getOutputs().front()] = launch.getInputs().front();
+      } else if (auto call = dyn_cast<spmd::CommunicateOp>(op)) {
+        Value operand = packed.lookup(call.getBuffer());
+        operand = operand ? operand : call.getBuffer();
+        if (auto buffer = operand.getDefiningOp<spmd::BufferOp>())
+          operands[op] = buffer.getName();
+      }
+  }
+
+  void addReshard(const cost::SimSpan &span, spmd::CommunicateOp call) {
+    auto layer = owners.find(spmd::locationName(call.getLoc()));
+    if (layer == owners.end())
+      return;
+    // A reduction stands at the layer that has made its operand, and any other
+    // collective at the layer that reads its result.
+    bool reduces = llvm::is_contained(
+        {spmd::Collective::all_reduce, spmd::Collective::reduce_scatter},
+        call.getKind());
+    StringRef operand = operands.lookup(call);
+    made.reshards.push_back(
+        {layer->second, layerOfBuffer(operand), stringifyEnum(call.getKind()),
+         span.section != "backward", reduces == operand.ends_with(".grad"),
+         double(span.times) * span.bytes});
+  }
+
   /// `names` are those of layers or of parameters.
   LayerFigures &ownerOf(ArrayRef<StringRef> names) {
     LayerFigures *first = nullptr;
@@ -165,17 +200,19 @@ private:
 
   /// A buffer has the name of a layer or a parameter, and suffixes such as
   /// ".grad".
-  LayerFigures *ownerOfBuffer(StringRef name) {
+  std::optional<size_t> layerOfBuffer(StringRef name) const {
     while (!owners.contains(name) && name.contains('.'))
       name = name.rsplit('.').first;
     auto known = owners.find(name);
-    return known == owners.end() ? nullptr : &made.figures[known->second];
+    return known == owners.end() ? std::nullopt : std::optional(known->second);
   }
 
   StepByLayers &made;
   /// The index of a layer, by its name and by those of its parameters.
   llvm::StringMap<size_t> owners;
   std::map<int64_t, std::vector<BucketMember>> buckets;
+  /// For each collective, the name of the buffer whose values it sends.
+  llvm::DenseMap<Operation *, StringRef> operands;
 };
 
 /// A stage with one replica reduces nothing, whatever method its parameters

@@ -38,10 +38,26 @@ struct LayerFigures {
   void add(const LayerFigures &other, double share = 1);
 };
 
+/// A collective that reshards activations or their gradients.
+struct LayerReshard {
+  /// The index of the layer that it counts for, and of the layer that has made
+  /// its operand, if that is known.
+  size_t layer = 0;
+  std::optional<size_t> source;
+  /// For example "all_gather".
+  llvm::StringRef collective;
+  bool isForward = true;
+  /// True if it is about an input of the layer, and not about its result.
+  bool isOfInput = false;
+  /// The bytes that the rank sends in a step.
+  double bytes = 0;
+};
+
 struct StepByLayers {
   std::vector<PlannedLayer> layers;
   /// There is an entry for each of `layers`.
   std::vector<LayerFigures> figures;
+  std::vector<LayerReshard> reshards;
   /// What belongs to no layer, and the time in which the ranks of a pipeline
   /// wait for other stages.
   LayerFigures others, betweenStages;

@@ -7,8 +7,10 @@
 
 #include "tools/reports/Steps/StepReport.h"
 #include "tools/reports/Steps/DeviceReport.h"
+#include "tools/reports/Steps/LayerGraph.h"
 #include "tools/reports/Steps/LayerTable.h"
 #include "tools/reports/Steps/PipelineReport.h"
+#include "tools/reports/Steps/StepTimeline.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -19,8 +21,6 @@ namespace partita::sweep {
 
 namespace {
 
-/// Classes beyond these are told, not drawn.
-constexpr size_t kMostClasses = 6;
 /// Tensors that are listed of those in memory at the peak.
 constexpr size_t kMostHolders = 25;
 
@@ -148,67 +148,6 @@ Table collectiveTable(const Step &step,
   return table;
 }
 
-Timeline timelineOf(const Step &step) {
-  Timeline timeline{"One step",
-                    "Ranks of a class run the same program. Work beyond the "
-                    "end of the step overlaps the next step.",
-                    Origin::simulated};
-  if (int period = step.simulation.period; period > 1)
-    timeline.note +=
-        " Steps differ; this is the mean of " + std::to_string(period) + ".";
-  size_t shown = std::min(step.classes.size(), kMostClasses);
-  if (shown < step.classes.size())
-    timeline.note += " The first " + std::to_string(shown) + " of " +
-                     std::to_string(step.classes.size()) + " classes.";
-  timeline.categories = {"forward", "loss",          "backward",
-                         "update",  "communication", "waiting"};
-  std::vector<std::string> lanes = {"computing", "communicating", "waiting"};
-  if (step.hostMemory > 0)
-    lanes.insert(lanes.end(), {"uploading", "downloading"});
-  for (size_t i = 0; i < shown; ++i) {
-    const cost::SimClass &program = step.classes[i];
-    std::string group = "class " + program.name + ", " +
-                        std::to_string(program.ranks) +
-                        (program.ranks == 1 ? " rank" : " ranks");
-    for (const std::string &lane : lanes)
-      timeline.lanes.push_back({group, lane});
-  }
-  for (const cost::SimSpan &span : step.simulation.spans) {
-    if (span.inClass >= shown || span.isMean)
-      continue;
-    Span drawn;
-    drawn.lane = lanes.size() * span.inClass + size_t(span.lane);
-    drawn.begin = span.isTransfer ? span.met : span.begin;
-    drawn.end = span.end;
-    auto section = llvm::find(timeline.categories, span.section);
-    drawn.category = section == timeline.categories.end()
-                         ? 0
-                         : size_t(section - timeline.categories.begin());
-    if (span.lane == cost::SimSpan::Lane::wait)
-      drawn.category = 5;
-    else if (span.bytes > 0 || span.isTransfer)
-      drawn.category = 4;
-    bool isLaunch = span.bytes <= 0 && !span.layer.empty() &&
-                    span.lane != cost::SimSpan::Lane::wait;
-    // People know their layers, and not the kernels.
-    drawn.name = isLaunch ? span.layer : span.name;
-    std::vector<std::string> detail;
-    if (isLaunch)
-      detail.push_back(span.name);
-    else if (!span.layer.empty() && span.layer != span.name)
-      detail.push_back(span.layer);
-    if (!span.section.empty())
-      detail.push_back(span.section);
-    if (span.bytes > 0)
-      detail.push_back(formatBytes(span.bytes));
-    drawn.detail = llvm::join(detail, ", ");
-    timeline.spans.push_back(std::move(drawn));
-  }
-  timeline.mark = step.simulation.stepSeconds;
-  timeline.markName = "end of the step";
-  return timeline;
-}
-
 Section memorySection(const Step &step) {
   const cost::MemoryCurve &curve = step.memoryCurve;
   Steps steps{"Memory in use, class " + step.classes[step.largestClass].name,
@@ -334,6 +273,8 @@ Bars gainBars(const StepResult &step, llvm::ArrayRef<Variant> gains) {
 }
 
 void addDetails(Report &page, const Step &step, std::vector<Part> ofLayers) {
+  if (Graph graph = layerGraph(step.byLayers); !graph.nodes.empty())
+    page.sections.push_back({"Graph", "", {std::move(graph)}});
   ofLayers.insert(ofLayers.begin(), layerTable(step.byLayers));
   page.sections.push_back({"Layers", "", std::move(ofLayers)});
   if (!step.fits())
@@ -341,7 +282,8 @@ void addDetails(Report &page, const Step &step, std::vector<Part> ofLayers) {
         {"Timeline", "The step cannot be simulated: " + step.reason});
   if (step.pipeline.hasStages())
     page.sections.push_back(pipelineSection(step));
-  page.sections.push_back({"Timeline", "", {timelineOf(step)}});
+  page.sections.push_back(
+      {"Timeline", "", {simulatedTimeline(step.classes, step.simulation)}});
   if (!step.simulation.calls.empty())
     page.sections.back().parts.emplace_back(collectiveTable(step));
   page.sections.push_back(memorySection(step));

@@ -22,8 +22,8 @@ void printVariants(const report::Printer &out, const StepResult &step,
 /// The figures of a step and its machine.
 report::Facts factsOf(const Step &step, int64_t samples);
 report::Bars gainBars(const StepResult &step, llvm::ArrayRef<Variant> gains);
-/// Appends the layers, the timeline and the memory. `ofLayers` follows the
-/// table of layers.
+/// Appends the graph, the layers, the timeline and the memory. `ofLayers`
+/// follows the table of layers.
 void addDetails(report::Report &page, const Step &step,
                 std::vector<report::Part> ofLayers = {});
 

@@ -71,6 +71,10 @@ td.n, th.n { text-align: right; padding: .22rem .35rem .22rem .9rem; }
 td.n { white-space: nowrap; font-variant-numeric: tabular-nums; }
 .n + td:not(.n), .n + th:not(.n) { padding-left: .9rem; }
 .lines td + td:not(.n) { min-width: 0; white-space: nowrap; }
+.tall table:not(.lines) td:first-child { min-width: 20rem; }
+.lines { font-size: .78rem; }
+.lines .n { padding-left: .3rem; }
+.lines .origin { font-size: .62rem; padding: 0 .25rem; }
 tr.marked td { background: var(--chosen); }
 tfoot td { font-weight: 600; border-top: 1px solid var(--soft); }
 th .origin { display: block; width: fit-content; margin-top: .1rem; }
@@ -107,6 +111,13 @@ svg text.marked { font-weight: 600; }
 .touch { fill: transparent; stroke: none; }
 .touch:hover { fill: var(--soft); fill-opacity: .18; }
 .lane { fill: var(--raised); stroke: none; }
+.graph svg { width: auto; max-width: 100%; margin: 0 auto; }
+.graph rect { fill-opacity: .16; stroke-width: 1.5; }
+.graph rect.plain { fill: none; stroke: var(--soft); stroke-width: 1; }
+.graph rect.label { fill: var(--page); fill-opacity: 1; stroke: var(--line); }
+.graph rect.group { fill: var(--soft); fill-opacity: .07; stroke: var(--line); }
+.graph path { fill: none; stroke: var(--soft); stroke-width: 1.2; }
+.graph polygon { fill: var(--soft); }
 .names text { fill: #ffffff; font-size: 11px; pointer-events: none; }
 .track { min-width: 0; overflow: hidden; }
 .legend i {
@@ -141,7 +152,7 @@ svg text.marked { font-weight: 600; }
   .tall { max-height: none; overflow: visible; }
   .tall thead th { position: static; }
   .names text { fill: #ffffff; }
-  svg { min-width: 0; }
+  svg { min-width: 0 !important; }
   tr, h2 { break-inside: avoid; break-after: auto; }
   h2 { break-after: avoid; }
   * { print-color-adjust: exact; -webkit-print-color-adjust: exact; }

@@ -47,6 +47,8 @@ void writeLegend(Markup &out, const std::vector<std::string> &names) {
     return;
   out.open("ul", {{"class", "legend"}});
   for (size_t i = 0; i < names.size(); ++i) {
+    if (names[i].empty())
+      continue;
     out.open("li");
     out.element("i", {{"class", colourOf(i)}}, "");
     out.text(names[i]);

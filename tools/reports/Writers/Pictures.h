@@ -32,6 +32,8 @@ void writePart(Markup &out, const Bars &bars);
 void writePart(Markup &out, const Timeline &timeline);
 void writePart(Markup &out, const Steps &steps);
 void writePart(Markup &out, const Lines &lines);
+/// A graph is as wide as its layout.
+void writePart(Markup &out, const Graph &graph);
 
 /// "k3"
 std::string colourOf(size_t index);

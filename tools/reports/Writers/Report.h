@@ -223,7 +223,42 @@ struct Lines {
   std::string gapNote = "A cross marks a point that does not fit.";
 };
 
-using Part = std::variant<Facts, Table, Bars, Timeline, Steps, Lines>;
+/// A frame around nodes, and around the groups whose `parent` it is.
+struct GraphGroup {
+  std::string name = {};
+  /// An earlier group, or -1.
+  int parent = -1;
+};
+
+struct GraphNode {
+  /// The first line is its name.
+  std::vector<std::string> lines = {};
+  /// Which of the graph's categories gives its colour, if any.
+  std::optional<size_t> category = {};
+  int group = -1;
+  /// Shown where the pointer rests on it.
+  std::string detail = {};
+};
+
+struct GraphEdge {
+  size_t from = 0, to = 0;
+  std::vector<std::string> lines = {};
+  /// True if it leads up, against the flow of the graph. It is dashed.
+  bool isBack = false;
+};
+
+/// A directed graph, drawn from top to bottom.
+struct Graph {
+  std::string title = {}, note = {};
+  Origin origin = Origin::none;
+  /// The legend leaves out empty names.
+  std::vector<std::string> categories = {};
+  std::vector<GraphGroup> groups = {};
+  std::vector<GraphNode> nodes = {};
+  std::vector<GraphEdge> edges = {};
+};
+
+using Part = std::variant<Facts, Table, Bars, Timeline, Steps, Lines, Graph>;
 
 struct Section {
   std::string title = {};
