@@ -10,7 +10,10 @@
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSwitch.h"
 #include "llvm/Support/FormatVariadic.h"
+#include <cmath>
+#include <map>
 #include <nlohmann/json.hpp>
+#include <set>
 
 using llvm::formatv;
 using llvm::StringRef;
@@ -132,11 +135,35 @@ static std::string readText(StringRef text, Trace &trace) {
   return error;
 }
 
+/// An evaluation numbers its batches from 1, so its spans may have the numbers
+/// of training steps. Its kernels lie outside those steps, though. The
+/// communication of a step may outlast it, but ends before an evaluation.
+static void dropEvaluations(std::vector<TraceSpan> &spans) {
+  std::map<int64_t, std::pair<double, double>> steps;
+  for (const TraceSpan &span : spans)
+    if (span.kind == TraceSpan::Kind::step)
+      steps[span.step] = {span.begin, span.end};
+  std::set<double> evaluating = {HUGE_VAL};
+  for (const TraceSpan &span : spans)
+    if (span.kind == TraceSpan::Kind::kernel && !span.onComm)
+      if (auto own = steps.find(span.step); own == steps.end() ||
+                                            span.end < own->second.first ||
+                                            span.begin > own->second.second)
+        evaluating.insert(span.begin);
+  llvm::erase_if(spans, [&](const TraceSpan &span) {
+    auto own = steps.find(span.step);
+    return own != steps.end() &&
+           (span.end < own->second.first ||
+            span.begin >= *evaluating.lower_bound(own->second.second));
+  });
+}
+
 llvm::Expected<Trace> readTrace(StringRef text, StringRef name) {
   Trace trace;
   trace.name = name;
   if (std::string error = readText(text, trace); !error.empty())
     return llvm::createStringError(name + ": " + error);
+  llvm::for_each(trace.spans, dropEvaluations);
   return trace;
 }
 
