@@ -20,6 +20,5 @@ grep -qF -- "-I$prefix/include" commands
 
 cmake -G Ninja -S train.src -B by-cmake "-DPARTITA_RUNTIME=$prefix"
 cmake --build by-cmake
-by-cmake/train --ranks 2 --synthetic --steps 3 --save packaged \
-  --weights train.src/weights.safetensors
+by-cmake/train --ranks 2 --synthetic --steps 3 --save packaged
 cmp direct/parameters.safetensors packaged/parameters.safetensors
