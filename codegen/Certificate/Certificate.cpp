@@ -17,6 +17,7 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Function.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 #include "llvm/Support/Format.h"
@@ -65,6 +66,8 @@ public:
       printGossip(gossip);
     printParameters();
     printWritten();
+    if (nn::compilesToFunction(module))
+      printFunction();
     os << "\"tables\": [";
     for (auto [i, table] : llvm::enumerate(tables.getTexts()))
       os << (i ? ",\n" : "\n") << table;
@@ -184,15 +187,12 @@ private:
     os << "\"parameters\": [";
     for (auto [i, parameter] : llvm::enumerate(parameters)) {
       RankedTensorType type = parameter.getTensorType();
-      os << (i ? ",\n" : "\n")
-         << " {\"name\":" << quoted(parameter.getSymName())
-         << ",\"type\":" << typeText(type.getElementType()) << ",\"shape\":[";
-      llvm::interleave(type.getShape(), os, ",");
-      os << "],\"partial\":";
+      os << (i ? ",\n" : "\n");
+      printTensor(parameter.getSymName(), type);
+      os << ",\"partial\":";
       printPartial(parameter);
-      os << ",\"cut\":[";
-      printCut(parameter, type);
-      os << "]";
+      printCut(parameter->getAttrOfType<dist::LayoutAttr>(dist::kLayoutAttr),
+               type);
       if (pipeline)
         os << ",\"held_by\":" << numbersText(dist::holdersOf(parameter));
       os << "}";
@@ -200,7 +200,33 @@ private:
     os << "],\n";
   }
 
+  /// Opens the object of a parameter or a result.
+  void printTensor(StringRef name, RankedTensorType type) {
+    os << " {\"name\":" << quoted(name)
+       << ",\"type\":" << typeText(type.getElementType())
+       << ",\"shape\":" << numbersText(type.getShape());
+  }
+
+  /// All classes have the same results, so the first stands for them.
+  void printFunction() {
+    os << "\"function\": {\"results\":[";
+    llvm::StringSet<> stated;
+    for (func::FuncOp step : classes.front().getFunctions())
+      for (auto buffer : step.getOps<spmd::BufferOp>()) {
+        if (buffer.getPurpose() != spmd::Purpose::result ||
+            !buffer.getGlobal() || !stated.insert(buffer.getName()).second)
+          continue;
+        os << (stated.size() > 1 ? ",\n" : "\n");
+        printTensor(buffer.getName(), *buffer.getGlobal());
+        printCut(buffer.getLayoutAttr(), *buffer.getGlobal());
+        os << "}";
+      }
+    os << "]},\n";
+  }
+
   void printWritten() {
+    if (auto form = nn::FunctionForm::of(module); form && form->evaluates)
+      return;
     SmallVector<std::string> entries;
     for (auto variable : module.getOps<nn::VariableOp>())
       if (variable->hasAttr(nn::kWrittenAttr))
@@ -227,8 +253,8 @@ private:
     os << axesText(axes);
   }
 
-  void printCut(nn::VariableOp parameter, RankedTensorType type) {
-    auto attr = parameter->getAttrOfType<dist::LayoutAttr>(dist::kLayoutAttr);
+  void printCut(dist::LayoutAttr attr, RankedTensorType type) {
+    os << ",\"cut\":[";
     dist::Grid sizes = dist::toGrid(grid);
     dist::Layout layout = attr ? dist::toLayout(grid, attr)
                                : dist::Layout::replicated(type.getRank());
@@ -247,6 +273,7 @@ private:
       }
       os << "}";
     }
+    os << "]";
   }
 
   void printClass(spmd::ClassOp classOp, llvm::raw_ostream &to) {
@@ -256,6 +283,8 @@ private:
       to << ",\"servers\":true";
     to << ",\"arena\":" << *classOp.getArenaBytes()
        << ",\"persistent\":" << classOp.getPersistentBytes().value_or(0);
+    if (nn::compilesToFunction(module))
+      to << ",\"saved\":" << spmd::numberOf(classOp, kSavedBytesAttr);
     if (classOp.getHostBytes() > 0) {
       to << ",\"host\":" << classOp.getHostBytes()
          << ",\"host_persistent\":" << classOp.getHostPersistentBytes();

@@ -14,6 +14,7 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/MixingMethod.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/NN/Kernels/Terms.h"
 #include "dialects/Partita/Losses.h"
@@ -124,7 +125,7 @@ void PhaseText::collectWrites() {
 }
 
 bool PhaseText::needsSchedule() const {
-  if (dist::PipelineAttr::of(module))
+  if (dist::PipelineAttr::of(module) || nn::compilesToFunction(module))
     return bool(spmd::scheduleOf(function));
   std::vector<spmd::FragmentRun> runs = spmd::unroll(function, /*mostTrips=*/2);
   SmallVector<Operation *> issued;
@@ -320,6 +321,8 @@ void PhaseText::printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os) {
      << "\",\"type\":" << typeText(type.getElementType())
      << ",\"count\":" << type.getNumElements()
      << ",\"at\":" << buffer.getOffset();
+  if (auto subject = buffer->getAttrOfType<StringAttr>(kGradientOfAttr))
+    os << ",\"gradient_of\":" << quoted(subject.getValue());
   if (buffer.getStride() > 0)
     os << ",\"stride\":" << buffer.getStride();
   if (buffer.getDepth() > 0)

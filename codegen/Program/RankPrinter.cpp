@@ -184,8 +184,12 @@ void RankPrinter::collectShares() {
 /// Whether a value is a parameter's gradient, or is moved to become one.
 static bool becomesGradient(const Phase &phase, Value value) {
   auto isGradient = [&](Value each) {
-    return phase.buffer(each).purpose() == spmd::Purpose::gradient ||
-           phase.buffer(each).purpose() == spmd::Purpose::unreduced;
+    const Buffer &buffer = phase.buffer(each);
+    if (auto subject = buffer.op()->getAttrOfType<StringAttr>(kGradientOfAttr))
+      return SymbolTable::lookupSymbolIn(
+                 buffer.op()->getParentOfType<ModuleOp>(), subject) != nullptr;
+    return buffer.purpose() == spmd::Purpose::gradient ||
+           buffer.purpose() == spmd::Purpose::unreduced;
   };
   if (isGradient(value))
     return true;
@@ -425,6 +429,8 @@ StringRef RankPrinter::placeInGroup() const {
 }
 
 void RankPrinter::print(raw_ostream &os) {
+  bool isFunction = nn::compilesToFunction(schedule.module);
+  std::string base = isFunction ? "RankPasses" : "RankProgram";
   std::string phases;
   llvm::raw_string_ostream phaseStream(phases);
   if (!group.find(spmd::Phase::step))
@@ -432,7 +438,7 @@ void RankPrinter::print(raw_ostream &os) {
                    "  void step() override {}\n";
   for (const Phase &phase : group.phases) {
     forgetLocals();
-    if (!phase.schedules.empty()) {
+    if (!phase.schedules.empty() && !isFunction) {
       phaseStream << '\n';
       StepPrinter(phase, numbers, channels).printSchedule(phaseStream);
     }
@@ -446,10 +452,10 @@ void RankPrinter::print(raw_ostream &os) {
   std::string memberText;
   llvm::raw_string_ostream memberStream(memberText);
   printMembers(memberStream);
-  std::string constructor = "  using RankProgram::RankProgram;\n\n";
+  std::string constructor = "  using " + base + "::" + base + ";\n\n";
   if (moves.hasChecks()) {
-    constructor = "  explicit " + className +
-                  "(Rank &rank) : RankProgram(rank) {\n"
+    constructor = "  explicit " + className + "(Rank &rank) : " + base +
+                  "(rank) {\n"
                   "    // Staging buffers lie in the arena as planned.\n";
     llvm::raw_string_ostream checks(constructor);
     moves.printChecks(checks, numbers);
@@ -458,7 +464,7 @@ void RankPrinter::print(raw_ostream &os) {
     // An inherited one would be compiled after the pragma that switches
     // optimisation off has ended.
     constructor =
-        "  explicit " + className + "(Rank &rank) : RankProgram(rank) {}\n\n";
+        "  explicit " + className + "(Rank &rank) : " + base + "(rank) {}\n\n";
   }
 
   printCalls(os);
@@ -472,12 +478,14 @@ void RankPrinter::print(raw_ostream &os) {
           ? "A server's part of every step: it owns parameters, adds "
             "up the gradients that the ranks of the grid push, updates "
             "what it owns, and lets the ranks fetch it."
-          : "One rank's part of every step. Work is issued on two streams: "
-            "compute runs the kernels, comm what ranks tell each other. "
-            "Each works in order, and waits for points that the other has "
-            "recorded.",
+          : "One rank's part of every " +
+                std::string(isFunction ? "call" : "step") +
+                ". Work is issued on two streams: "
+                "compute runs the kernels, comm what ranks tell each other. "
+                "Each works in order, and waits for points that the other has "
+                "recorded.",
       0, "/// ");
-  os << "class " << className << " final : public RankProgram {\npublic:\n"
+  os << "class " << className << " final : public " << base << " {\npublic:\n"
      << constructor << StringRef(phases).ltrim('\n') << "\nprivate:\n";
   if (!numbers.empty())
     os << "  const " << typeName << " &s = " << tableName << "["

@@ -23,6 +23,7 @@
 #include "codegen/Emit/Moves.h"
 #include "codegen/Emit/RowTable.h"
 #include "codegen/Program/RankFunction.h"
+#include "dialects/NN/IR/Function.h"
 
 #include <map>
 #include <tuple>
@@ -70,9 +71,11 @@ struct SharedText {
 bool isLong(const Group &group);
 
 /// True if a buffer is a local of the functions that use it. Other buffers are
-/// members of the class.
+/// members of the class. The caller of a function passes other tensors in each
+/// call, so none of them is a member.
 inline bool isLocal(const Buffer &buffer) {
-  return buffer.purpose() == spmd::Purpose::temporary || buffer.hasSlots();
+  return buffer.purpose() == spmd::Purpose::temporary || buffer.hasSlots() ||
+         nn::compilesToFunction(buffer.op());
 }
 
 /// Returns the number of copies in the ring of which the parameter `batch`

@@ -68,10 +68,12 @@ static void printHead(const Schedule &schedule, StringRef name, StringRef file,
     auto value = module->getAttrOfType<StringAttr>(attribute);
     return value ? commentText(value.getValue()) : "";
   };
-  printComment(os,
-               file.str() + " - trains " + commentText(name) +
-                   ", printed by partita",
-               0);
+  printComment(
+      os,
+      file.str() +
+          (nn::compilesToFunction(module) ? " - computes " : " - trains ") +
+          commentText(name) + ", printed by partita",
+      0);
   os << "//\n// One text for all ranks: a rank finds its own sizes by its "
         "class.\n//\n";
   std::string grid;
@@ -170,9 +172,16 @@ static void printMake(const Schedule &schedule, StringRef className,
 }
 
 /// Prints what the linker sees: `describeEntries`, or an entry's function for
-/// it, or both.
+/// it, or both, or else `describeFunction`.
 static void printInterface(const Schedule &schedule, StringRef className,
                            EntryPlace place, raw_ostream &os) {
+  if (nn::compilesToFunction(schedule.module)) {
+    os << "Function partita::describeFunction() {\n  Function f;\n  Program &p "
+          "= f.program;\n  describe(f);\n";
+    printMake(schedule, className, "rank.rankClass", os);
+    os << "  return f;\n}\n";
+    return;
+  }
   constexpr StringLiteral kDescribe =
       "std::vector<Entry> partita::describeEntries() {\n";
   if (place.count == 1) {
@@ -214,7 +223,9 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   SharedText shared(schedule.grid, target.hasHalves());
   // Types begin with a capital letter, everything else with a small one. The
   // suffix keeps the model's name apart from the runtime's types.
-  std::string className = typeCase(name, "Model") + "Training";
+  bool isFunction = nn::compilesToFunction(schedule.module);
+  std::string className =
+      typeCase(name, "Model") + (isFunction ? "Passes" : "Training");
   bool many = schedule.groups.size() > 1;
   std::vector<std::unique_ptr<RankPrinter>> printers;
   for (auto [g, group] : llvm::enumerate(schedule.groups)) {
@@ -251,7 +262,7 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
       sendsSmallTypes |= cast<ShapedType>(call.getBuffer().getType())
                              .getElementTypeBitWidth() < 32;
   });
-  std::set<StringRef> headers = {"emitted", "tables"};
+  std::set<StringRef> headers = {isFunction ? "function" : "emitted", "tables"};
   if (kernels.contains(spmd::kCopyToHost))
     headers.insert("host_copy");
   if (dist::PipelineAttr::of(schedule.module))

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/StepPrinter.h"
+#include "dialects/NN/IR/Function.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/raw_ostream.h"
@@ -81,7 +82,8 @@ bool StepPrinter::printHead(raw_ostream &os, Fragment fragment) const {
   if (takesSlot(fragment))
     parameters.push_back("std::int64_t slot");
   os << "  void " << functionName(fragment.op) << "("
-     << llvm::join(parameters, ", ") << ") {\n";
+     << llvm::join(parameters, ", ")
+     << (nn::compilesToFunction(fragment.op) ? ") override {\n" : ") {\n");
   FragmentKind kind = fragment.op.getKind();
   const std::string &pipe = channels.pipe();
   if (!pipe.empty() && kind == FragmentKind::update) {

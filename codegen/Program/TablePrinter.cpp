@@ -21,6 +21,7 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "llvm/ADT/STLExtras.h"
@@ -366,8 +367,7 @@ void TablePrinter::printVariables(SetupCalls &calls,
     if (!row.isInArena)
       continue;
     const Place &place = variables[row.op.getSymName()];
-    StringRef name =
-        row.op->hasAttr(nn::kWrittenAttr) ? row.name() : row.op.getSymName();
+    StringRef name = row.nameInTables();
     dist::LayoutAttr layout = spmd::BufferOp(place.op).getLayoutAttr();
     RankedTensorType type = row.op.getTensorType();
     std::string role = "Role::" + stringifyRole(nn::roleInTables(row.op)).str();
@@ -434,83 +434,20 @@ LogicalResult TablePrinter::print(raw_ostream &os, bool usesTables) {
   return success();
 }
 
-LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
-  raw_ostream &os = calls.os;
-  if (failed(collect()))
-    return failure();
-  FailureOr<std::vector<ProgramVariable>> rows = programVariables(schedule);
-  if (failed(rows))
-    return failure();
-  ModuleOp module = schedule.module;
-  auto text = [&](StringRef attribute, StringRef fallback) {
-    auto value = module->getAttrOfType<StringAttr>(attribute);
-    return value ? value.getValue() : fallback;
-  };
-  std::optional<int64_t> batch = nn::globalBatchOf(module);
-  if (!batch)
-    return module.emitError("has no attribute partita.batch; schedule the "
-                            "module before emitting it");
+static StringRef textOf(ModuleOp module, StringRef attribute,
+                        StringRef fallback = "") {
+  auto value = module->getAttrOfType<StringAttr>(attribute);
+  return value ? value.getValue() : fallback;
+}
 
-  os << "/// What the runtime knows of this program.\n"
-     << "void describe(Program &p) {\n"
-     << "  p.name = " << stringLiteral(name) << ";\n"
-     << "  p.target = " << stringLiteral(target) << ";\n";
-  std::vector<std::string> axes;
-  for (auto [i, axis, size] :
-       llvm::enumerate(schedule.grid.getAxes(), schedule.grid.getSizes())) {
-    std::string on;
-    if (schedule.grid.isRagged() && !schedule.grid.getOn()[i].empty())
-      on = ", /*on=*/" + braces(schedule.grid.getOn()[i].asArrayRef());
-    axes.push_back("{" + stringLiteral(axis.getValue()) + ", " +
-                   std::to_string(size) + on + "}");
-  }
-  printList(os, "  p.grid = {", axes, "};", 12);
-  printStageTables(os, schedule);
-  os << "  p.globalBatch = " << *batch << ";\n";
-  std::vector<std::string> numbers;
-  for (int c : schedule.classOfRank)
-    numbers.push_back(std::to_string(c));
-  printList(os, "  p.classOfRank = {", numbers, "};", 6);
-  if (auto devices =
-          module->getAttrOfType<DenseI64ArrayAttr>(dist::kDevicesAttr)) {
-    numbers.clear();
-    for (int64_t device : devices.asArrayRef())
-      numbers.push_back(std::to_string(device));
-    printList(os, "  p.devices = {", numbers, "};", 6);
-  }
-  auto printBytes = [&](StringRef member, auto get) {
-    std::vector<std::string> values;
-    for (spmd::ClassOp op : schedule.classes)
-      values.push_back(std::to_string(get(op)));
-    printList(os, ("  p." + member + " = {").str(), values, "};", 6);
-  };
-  printBytes("arenaBytes",
-             [](spmd::ClassOp op) { return *op.getArenaBytes(); });
-  printBytes("persistentBytes", [](spmd::ClassOp op) {
-    return op.getPersistentBytes().value_or(0);
-  });
-  auto hostBytesOf = [](spmd::ClassOp op) { return op.getHostBytes(); };
-  if (llvm::any_of(schedule.classes, hostBytesOf))
-    printBytes("hostArenaBytes", hostBytesOf);
-  if (StringRef hash = text(kModelHashAttr, ""); !hash.empty())
-    os << "  p.modelHash = " << stringLiteral(hash) << ";\n";
-  if (StringRef hash = text(kScheduleHashAttr, ""); !hash.empty())
-    os << "  p.scheduleHash = " << stringLiteral(hash) << ";\n";
-  os << "  p.semantics = "
-     << stringLiteral(text(kSemanticsAttr, "exact up to reduction order"))
-     << ";\n  p.hyper.optimizer = "
-     << stringLiteral(text(kOptimizerAttr, "sgd")) << ";\n";
-  if (auto lr = module->getAttrOfType<FloatAttr>(kLrAttr))
-    os << "  p.hyper.lr = " << doubleLiteral(lr.getValueAsDouble()) << ";\n";
-
-  if (failed(printStepTables(os, schedule, [&] { return lastSplits(); })))
-    return failure();
-
+void TablePrinter::printInputs(raw_ostream &os) {
   os << "\n  // Inputs: tensor, whether it is a label, limit of values, ignore "
         "index.\n";
-  if (StringRef tokens = text(kTokenInputAttr, ""); !tokens.empty())
+  if (StringRef tokens = textOf(schedule.module, kTokenInputAttr);
+      !tokens.empty())
     os << "  p.tokenInput = " << stringLiteral(tokens) << ";\n";
-  if (StringRef images = text(kImageOptionsAttr, ""); !images.empty())
+  if (StringRef images = textOf(schedule.module, kImageOptionsAttr);
+      !images.empty())
     os << "  p.imageOptions = " << stringLiteral(images) << ";\n";
   for (const Place &place : inputs) {
     spmd::BufferOp op = place.op;
@@ -525,19 +462,9 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
     if (onlyPredicts(schedule, op.getName()))
       os << "  p.inputs.back().onlyPredicts = true;\n";
   }
-  printVariables(calls, *rows);
-  printStateDict(calls, module, *rows);
-  printSettings(os, schedule);
-  for (auto [attribute, member] : {std::pair(kLossScaleAttr, "lossScale"),
-                                   std::pair(kUnscaleAttr, "unscale")})
-    if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
-      if (auto it = variables.find(symbol.getValue()); it != variables.end())
-        printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
-  printUpdateFacts(calls, module);
-  os << "  p.isResumable = true;\n";
-  printSyncTables(calls, schedule);
-  if (failed(printGradients(calls)))
-    return failure();
+}
+
+LogicalResult TablePrinter::printResults(raw_ostream &os) {
   os << "\n  // Results of step(), eval() and predict().\n";
   for (const auto &[phase, place] : results) {
     spmd::BufferOp op = place.op;
@@ -567,9 +494,151 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
   if (evaluates("label_ranks") && !evaluates("cross_entropy"))
     os << "  p.evalCrossEntropy = p.evalLoss;\n";
   if (auto weights =
-          module->getAttrOfType<DenseF32ArrayAttr>(kClassWeightsAttr))
+          schedule.module->getAttrOfType<DenseF32ArrayAttr>(kClassWeightsAttr))
     printList(os, "  p.classWeights = {",
               llvm::map_to_vector(weights.asArrayRef(), floatLiteral), "};", 6);
+  return success();
+}
+
+void TablePrinter::printCallerTensors(SetupCalls &calls,
+                                      ArrayRef<ProgramVariable> rows) {
+  llvm::StringMap<StringRef> weights;
+  for (ProgramVariable row : rows)
+    weights[row.op.getSymName()] = row.nameInTables();
+  auto add = [&](const Place &place, StringRef plain, StringRef gradient) {
+    spmd::BufferOp op = place.op;
+    StringRef kind = plain, name = op.getName();
+    if (auto subject = op->getAttrOfType<StringAttr>(kGradientOfAttr)) {
+      bool isOfWeight =
+          op.getPurpose() == spmd::Purpose::result && weights.contains(subject);
+      kind = isOfWeight ? "weightGradient" : gradient;
+      name = isOfWeight ? weights[subject] : subject.getValue();
+    }
+    Statement call;
+    std::string operands =
+        calls.usesTables
+            ? tensorOperands(call, place, name, wholeType(op),
+                             op.getLayoutAttr())
+            : tensorArguments(place, name, wholeType(op), op.getLayoutAttr());
+    std::string enumerator = ("FunctionTensor::" + kind).str();
+    call.call("addTensor",
+              {"f",
+               calls.usesTables
+                   ? call.literal("FunctionTensor::Kind", "kind", enumerator)
+                   : enumerator,
+               "tensor(" + operands + ")"});
+    calls.add("Tensor", std::move(call));
+  };
+  calls.os << "\n  // What the two calls take and return.\n";
+  for (const Place &place : inputs)
+    add(place, "input", "outputGradient");
+  for (const Place &place : llvm::make_second_range(results))
+    add(place, "output", "inputGradient");
+  calls.flush();
+}
+
+LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
+  raw_ostream &os = calls.os;
+  if (failed(collect()))
+    return failure();
+  FailureOr<std::vector<ProgramVariable>> rows = programVariables(schedule);
+  if (failed(rows))
+    return failure();
+  ModuleOp module = schedule.module;
+  auto text = [&](StringRef attribute, StringRef fallback) {
+    return textOf(module, attribute, fallback);
+  };
+  bool isFunction = nn::compilesToFunction(module);
+  std::optional<int64_t> batch = nn::globalBatchOf(module);
+  if (!batch && !isFunction)
+    return module.emitError("has no attribute partita.batch; schedule the "
+                            "module before emitting it");
+
+  os << "/// What the runtime knows of this program.\n"
+     << (isFunction
+             ? "void describe(Function &f) {\n  Program &p = f.program;\n"
+             : "void describe(Program &p) {\n")
+     << "  p.name = " << stringLiteral(name) << ";\n"
+     << "  p.target = " << stringLiteral(target) << ";\n";
+  std::vector<std::string> axes;
+  for (auto [i, axis, size] :
+       llvm::enumerate(schedule.grid.getAxes(), schedule.grid.getSizes())) {
+    std::string on;
+    if (schedule.grid.isRagged() && !schedule.grid.getOn()[i].empty())
+      on = ", /*on=*/" + braces(schedule.grid.getOn()[i].asArrayRef());
+    axes.push_back("{" + stringLiteral(axis.getValue()) + ", " +
+                   std::to_string(size) + on + "}");
+  }
+  printList(os, "  p.grid = {", axes, "};", 12);
+  printStageTables(os, schedule);
+  os << "  p.globalBatch = " << batch.value_or(0) << ";\n";
+  std::vector<std::string> numbers;
+  for (int c : schedule.classOfRank)
+    numbers.push_back(std::to_string(c));
+  printList(os, "  p.classOfRank = {", numbers, "};", 6);
+  if (auto devices =
+          module->getAttrOfType<DenseI64ArrayAttr>(dist::kDevicesAttr)) {
+    numbers.clear();
+    for (int64_t device : devices.asArrayRef())
+      numbers.push_back(std::to_string(device));
+    printList(os, "  p.devices = {", numbers, "};", 6);
+  }
+  auto printBytes = [&](StringRef member, auto get) {
+    std::vector<std::string> values;
+    for (spmd::ClassOp op : schedule.classes)
+      values.push_back(std::to_string(get(op)));
+    printList(os, ("  " + member + " = {").str(), values, "};", 6);
+  };
+  printBytes("p.arenaBytes",
+             [](spmd::ClassOp op) { return *op.getArenaBytes(); });
+  printBytes("p.persistentBytes", [](spmd::ClassOp op) {
+    return op.getPersistentBytes().value_or(0);
+  });
+  if (isFunction)
+    printBytes("f.savedBytes", [](spmd::ClassOp op) {
+      return spmd::numberOf(op, kSavedBytesAttr);
+    });
+  auto hostBytesOf = [](spmd::ClassOp op) { return op.getHostBytes(); };
+  if (llvm::any_of(schedule.classes, hostBytesOf))
+    printBytes("p.hostArenaBytes", hostBytesOf);
+  if (StringRef hash = text(kModelHashAttr, ""); !hash.empty())
+    os << "  p.modelHash = " << stringLiteral(hash) << ";\n";
+  if (StringRef hash = text(kScheduleHashAttr, ""); !hash.empty())
+    os << "  p.scheduleHash = " << stringLiteral(hash) << ";\n";
+  os << "  p.semantics = "
+     << stringLiteral(text(kSemanticsAttr, "exact up to reduction order"))
+     << ";\n";
+  if (!isFunction)
+    os << "  p.hyper.optimizer = " << stringLiteral(text(kOptimizerAttr, "sgd"))
+       << ";\n";
+  if (auto lr = module->getAttrOfType<FloatAttr>(kLrAttr))
+    os << "  p.hyper.lr = " << doubleLiteral(lr.getValueAsDouble()) << ";\n";
+
+  if (failed(printStepTables(os, schedule, [&] { return lastSplits(); })))
+    return failure();
+
+  if (!isFunction)
+    printInputs(os);
+  printVariables(calls, *rows);
+  printStateDict(calls, module, *rows);
+  if (isFunction) {
+    printCallerTensors(calls, *rows);
+    os << "}\n";
+    return success();
+  }
+  printSettings(os, schedule);
+  for (auto [attribute, member] : {std::pair(kLossScaleAttr, "lossScale"),
+                                   std::pair(kUnscaleAttr, "unscale")})
+    if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
+      if (auto it = variables.find(symbol.getValue()); it != variables.end())
+        printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
+  printUpdateFacts(calls, module);
+  os << "  p.isResumable = true;\n";
+  printSyncTables(calls, schedule);
+  if (failed(printGradients(calls)))
+    return failure();
+  if (failed(printResults(os)))
+    return failure();
   os << "}\n";
   return success();
 }

@@ -40,6 +40,11 @@ struct ProgramVariable {
     return unread ? unread.getValue() : nn::sourceOf(op);
   }
 
+  llvm::StringRef nameInTables() const {
+    return op->hasAttr(nn::kWrittenAttr) ? name()
+                                         : nn::VariableOp(op).getSymName();
+  }
+
   /// True if weights.safetensors has to hold the start value. Programs pass a
   /// tensor that they neither read, check nor change on only if they get one.
   bool needsFile() const {
@@ -78,6 +83,11 @@ private:
   mlir::LogicalResult printDescribe(SetupCalls &calls);
   void printVariables(SetupCalls &calls, llvm::ArrayRef<ProgramVariable> rows);
   mlir::LogicalResult printGradients(SetupCalls &calls);
+  void printInputs(llvm::raw_ostream &os);
+  mlir::LogicalResult printResults(llvm::raw_ostream &os);
+  /// Prints a function's arguments and results in place of these two.
+  void printCallerTensors(SetupCalls &calls,
+                          llvm::ArrayRef<ProgramVariable> rows);
   /// Returns how the last forward pass shards the samples of each input.
   std::string lastSplits();
   /// Says where a tensor lies in a sharded bucket, if it does. It is the

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "passes/Fuse/LogitChain.h"
 #include "passes/Fuse/Neighbours.h"
@@ -209,6 +210,10 @@ struct FuseLossPass : partita::impl::FuseLossBase<FuseLossPass> {
   using FuseLossBase::FuseLossBase;
 
   void runOnOperation() override {
+    // A head computes gradients in the forward pass, which in a function does
+    // not know the gradient of the loss.
+    if (compilesToFunction(getOperation()))
+      return;
     // All rank classes or none: the checker pairs their means by order.
     std::vector<LossHead> heads;
     int64_t largest = 0;

@@ -41,6 +41,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Positions.h"
 #include "dialects/NN/IR/Recomputed.h"
@@ -269,6 +270,10 @@ bool shouldJoin(FusedOp producer, FusedOp consumer,
   // and so their rounding, are then the same with and without recomputation.
   if (isRecomputed(producer) && !isRecomputed(consumer))
     return false;
+  // The passes of a function are separate calls.
+  if (passOf(producer.getOperation()) != passOf(consumer.getOperation()) &&
+      compilesToFunction(consumer))
+    return false;
   size_t operands = producer.getInputs().size() + consumer.getInputs().size();
   if (operands > kMaxOperands)
     return false;
@@ -292,6 +297,10 @@ struct FusePointwisePass : partita::impl::FusePointwiseBase<FusePointwisePass> {
 
 private:
   void run(Block &block) {
+    // For a function, `shouldJoin` relies on the marks that rewrites have left
+    // out.
+    if (compilesToFunction(block.getParentOp()))
+      hoistIntoUsersPass(block);
     for (Operation &op : llvm::make_early_inc_range(block)) {
       // Loops inline a splat constant. Any other user needs it as a tensor,
       // which a loop without operands fills.

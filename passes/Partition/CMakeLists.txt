@@ -7,9 +7,11 @@ partita_add_passes(Partition
   PartitionProgram.cpp
   PrepareAccumulation.cpp
   RestrictFastAttention.cpp
+  ReturnGradients.cpp
   SampleFlow.cpp
   SplitMicroBatches.cpp
   StageAxes.cpp
   StagePlaces.cpp
+  WeightPrefetches.cpp
   WholeBatch.cpp
   LINK PartitaNN PartitaSPMD PartitaLayouts)

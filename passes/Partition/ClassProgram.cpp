@@ -16,6 +16,7 @@
 #include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/Experts.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -217,8 +218,10 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
   for (Value argument : function.getArguments())
     inputs.push_back(local(argument, layouts.of(argument)));
   Operation *terminator = function.front().getTerminator();
-  for (Value value : terminator->getOperands())
-    results.push_back(local(value, layouts.of(value)));
+  ArrayRef<LayoutAttr> resultLayouts = layouts.of(terminator).operands;
+  for (auto [value, layout] :
+       llvm::zip_equal(terminator->getOperands(), resultLayouts))
+    results.push_back(local(value, layout));
   auto copy = builder.create<func::FuncOp>(
       function.getLoc(), name, builder.getFunctionType(inputs, results));
   copy->setAttr(spmd::kClassAttr, classSymbol);
@@ -240,24 +243,28 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
       OpBuilder::atBlockEnd(body).create<func::ReturnOp>(terminator->getLoc());
   nn::PassBuilder inner(exit);
   collectEager();
+  prefetches = planWeightPrefetches(function, layouts);
   sentInBf16 = valuesSentInBf16(function);
-  for (Value argument : function.getArguments())
+  for (Value argument : function.getArguments()) {
+    inner.pass = nn::passOf(argument);
     moveEagerly(inner, argument);
+  }
   for (Operation &op : function.front().without_terminator()) {
     inner.pass = nn::passOf(&op);
     copyOp(inner, &op);
   }
-  for (Value value : terminator->getOperands())
-    exit.getOperandsMutable().append(moved(
-        inner, value, withoutPartial(layouts.of(value)), terminator->getLoc()));
-  // A move belongs to the pass of its first user. If an earlier pass shares it,
-  // it must belong to that one.
-  nn::hoistIntoUsersPass(*body);
+  for (OpOperand &use : terminator->getOpOperands()) {
+    inner.pass = nn::passOfUse(use);
+    exit.getOperandsMutable().append(moved(inner, use));
+  }
   for (auto [i, value] : llvm::enumerate(terminator->getOperands())) {
     copy.setResultAttrs(i, function.getResultAttrDict(i));
     copy.setResultAttr(i, spmd::kGlobalAttr, TypeAttr::get(value.getType()));
-    copy.setResultAttr(i, kLayoutAttr, withoutPartial(layouts.of(value)));
+    copy.setResultAttr(i, kLayoutAttr, resultLayouts[i]);
   }
+  // A move belongs to the pass of its first user. If an earlier pass shares it,
+  // it must belong to that one.
+  nn::hoistIntoUsersPass(*body);
   return copy;
 }
 
@@ -304,6 +311,22 @@ Value ClassProgram::moved(OpBuilder &builder, Value value, LayoutAttr want,
     at = to;
   }
   return x;
+}
+
+Value ClassProgram::moved(OpBuilder &builder, OpOperand &use) {
+  Operation *user = use.getOwner();
+  StringRef parameter = nn::isUpdate(user) ? nn::updatedVariable(user) : "";
+  if (StringAttr subject = nn::gradientSubjectOf(use))
+    parameter = subject;
+  if (nn::VariableOp variable = layouts.variable(parameter))
+    sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
+  // The reshard of a result is named after the layer that has computed it.
+  bool isResult = user->hasTrait<OpTrait::IsTerminator>();
+  Value result = moved(builder, use.get(),
+                       layouts.of(user).operands[use.getOperandNumber()],
+                       isResult ? use.get().getLoc() : user->getLoc());
+  sync = SyncAttr();
+  return result;
 }
 
 /// True if `reshard` was built in a fragment that may run after the current
@@ -413,18 +436,16 @@ Value ClassProgram::makeMove(OpBuilder &builder, Value global, Value x,
 void ClassProgram::copyOp(OpBuilder &builder, Operation *op) {
   const OpLayouts &needed = layouts.of(op);
   SmallVector<Value> operands;
-  if (nn::isUpdate(op))
-    if (nn::VariableOp variable = layouts.variable(nn::updatedVariable(op)))
-      sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
   if (auto begin = dyn_cast<spmd::BeginOp>(op))
     fragment = begin;
   if (nn::isRecomputed(op))
     forgetReshards(op);
   else if (auto matmul = dyn_cast<nn::MatmulOp>(op))
     gatherPositionsAgain(matmul);
-  for (auto [operand, want] : llvm::zip(op->getOperands(), needed.operands))
-    operands.push_back(moved(builder, operand, want, op->getLoc()));
-  sync = SyncAttr();
+  for (OpOperand &use : op->getOpOperands())
+    operands.push_back(moved(builder, use));
+  for (OpOperand *use : prefetches.lookup(op))
+    moved(builder, *use);
   Operation *first =
       op->hasAttr(kSplitAttr) ? firstLike(op, layouts, equalOps) : op;
   if (Operation *known = parts.lookup(first)) {
@@ -465,21 +486,19 @@ void ClassProgram::finish(OpBuilder &builder, Operation *op,
 void ClassProgram::collectEager() {
   for (Operation &op : function.front().without_terminator())
     if (op.hasAttr(kFactorsAttr) && isa<nn::MatmulOp>(op))
-      for (auto [operand, want] :
-           llvm::zip(op.getOperands(), layouts.of(&op).operands))
-        eager[operand].push_back({want, op.getLoc()});
-  Operation *terminator = function.front().getTerminator();
-  for (Value value : terminator->getOperands())
-    eager[value].push_back(
-        {withoutPartial(layouts.of(value)), terminator->getLoc()});
+      for (OpOperand &use : op.getOpOperands())
+        eager[use.get()].push_back(&use);
+  // A function's small gradients are reduced side by side at its end, where the
+  // scheduler joins them into one collective.
+  for (OpOperand &use : function.front().getTerminator()->getOpOperands())
+    if (!nn::gradientSubjectOf(use) ||
+        !nn::isSmallGradient(use.get().getType()))
+      eager[use.get()].push_back(&use);
 }
 
 void ClassProgram::moveEagerly(OpBuilder &builder, Value value) {
-  auto it = eager.find(value);
-  if (it == eager.end())
-    return;
-  for (auto [want, user] : it->second)
-    moved(builder, value, want, user);
+  for (OpOperand *use : eager.lookup(value))
+    moved(builder, *use);
 }
 
 /// Replaces a part that has empty operands or results, so that kernels never

@@ -58,6 +58,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/IR/IRMapping.h"
+#include "passes/Partition/WeightPrefetches.h"
 #include <map>
 
 namespace partita {
@@ -131,6 +132,8 @@ private:
                                    llvm::ArrayRef<mlir::Type> types);
   void finish(mlir::OpBuilder &builder, mlir::Operation *op,
               mlir::ValueRange computed);
+  /// Does the same for the layout that `use` needs.
+  mlir::Value moved(mlir::OpBuilder &builder, mlir::OpOperand &use);
   void collectEager();
   void moveEagerly(mlir::OpBuilder &builder, mlir::Value value);
 
@@ -168,17 +171,15 @@ private:
   /// follows the output layer. Its gradient is computed at once, so gathering
   /// its input again would gain little.
   llvm::DenseSet<std::pair<mlir::Value, mlir::Attribute>> gathered, transient;
-  /// The layouts in which values are needed long after they are computed, with
-  /// the location of the user. These are the factors of gradients and the
-  /// returned values. They are moved at once, at the same point among the
-  /// collectives in every class.
-  llvm::DenseMap<mlir::Value,
-                 llvm::SmallVector<std::pair<dist::LayoutAttr, mlir::Location>>>
-      eager;
+  /// The uses of values that come long after these are computed. They are the
+  /// factors of gradients and the returned values. They are moved at once, at
+  /// the same point among the collectives in every class.
+  llvm::DenseMap<mlir::Value, llvm::SmallVector<mlir::OpOperand *>> eager;
+  WeightPrefetches prefetches;
   /// The values whose collectives send bf16 under `--comm-precision bf16`.
   llvm::DenseSet<mlir::Value> sentInBf16;
-  /// While the operands of an update are moved, this is its parameter's sync
-  /// method. Otherwise it is null.
+  /// While a gradient is moved for its update or for a function's caller, this
+  /// is its parameter's sync method. Otherwise it is null.
   dist::SyncAttr sync;
 };
 

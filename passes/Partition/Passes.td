@@ -55,6 +55,39 @@ def PrepareAccumulation : Pass<"partita-prepare-accumulation",
   ];
 }
 
+def ReturnGradients : Pass<"partita-return-gradients", "::mlir::ModuleOp"> {
+  let summary = "make the gradients of a function's weights its results";
+  let description = [{
+    What: replaces each update by a result in the layout of its weight. If the
+    weights lie in rows, the backward pass gets reads of its own, so that it
+    gathers them again. Does nothing without `partita.function`.
+
+    Needs: a planned `@step`.
+
+    Holds afterwards: a function has no update, and begins with its reads.
+
+    Example:
+
+    ```mlir
+    module attributes {partita.function = {}} {
+      nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
+      func.func @step(%dy: tensor<3xf32> {partita.gradient_of = "y"}) -> (tensor<3xf32> {nn.name = "y"}) {
+        %y = nn.read @w : tensor<3xf32>
+        nn.update "export" {} @w [], %dy {nn.pass = #nn.pass<update>} : tensor<3xf32>
+        return %y : tensor<3xf32>
+      }
+    }
+    ```
+    becomes
+    ```mlir
+        return %y, %dy : tensor<3xf32>, tensor<3xf32>
+    ```
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::dist::DistDialect"];
+}
+
 def RestrictFastAttention : Pass<"partita-restrict-fast-attention",
                                  "::mlir::ModuleOp"> {
   let summary = "keep attention reproducible where ranks or passes must agree";

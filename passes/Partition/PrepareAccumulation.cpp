@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/IR/StepScalars.h"
@@ -180,6 +181,13 @@ struct PrepareAccumulationPass
       return markAllAnalysesPreserved();
     if (failed(nn::verifyFunctions(module)))
       return signalPassFailure();
+    if (nn::compilesToFunction(module)) {
+      emitError(module.getLoc())
+          << "--micro-batch cannot be combined with --function, which has no "
+             "training loop; compile it for a smaller --batch and call it "
+             "several times";
+      return signalPassFailure();
+    }
     int64_t batch = nn::batchOf(step).value_or(0);
     if (batch < 1 || batch > dist::MicroStepsAttr::kMostSamples) {
       emitError(module.getLoc())

@@ -1,6 +1,7 @@
 partita_add_passes(Phases
   Configure.cpp
   DebugOutput.cpp
+  FunctionFlags.cpp
   FurtherEntry.cpp
   Inspection.cpp
   PhaseFlags.cpp

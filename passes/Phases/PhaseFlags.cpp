@@ -157,8 +157,10 @@ void bindInspectionOptions(CommandLine &line, Inspection &inspection) {
 void bindPhaseOptions(CommandLine &line, Phase phase,
                       PipelineOptions &options) {
   bindMachineOption(line, options);
-  if (phase == Phase::train)
+  if (phase == Phase::train) {
     bindTrainOptions(line, options);
+    bindFunctionOptions(line, options);
+  }
   // The form of the graph depends on how it will be split.
   if (phase == Phase::train || phase == Phase::plan)
     plan::bindPlanOptions(line, options);

@@ -20,6 +20,11 @@ namespace partita {
 
 /// Declares the loss, the optimizer, precisions and fine-tuning.
 void bindTrainOptions(CommandLine &line, PipelineOptions &options);
+/// Declares --function and its options, after the options above.
+void bindFunctionOptions(CommandLine &line, PipelineOptions &options);
+/// Returns a message about a flag that does not suit --function, or that needs
+/// it. Returns "" if there is none.
+std::string checkFunctionOptions(const PipelineOptions &options);
 /// Declares --machine.
 void bindMachineOption(CommandLine &line, PipelineOptions &options);
 /// Declares --target.

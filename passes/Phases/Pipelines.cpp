@@ -130,7 +130,9 @@ void addLayerRewrites(OpPassManager &manager, const PipelineOptions &options) {
   };
   add([] { return createFoldTransposes(); });
   add([] { return createTrimSpectra(); });
-  add([] { return createSplitProjections(); }, splits && !file);
+  // It gives weights another shape than a function's caller has.
+  if (!options.function.isWanted)
+    add([] { return createSplitProjections(); }, splits && !file);
   int64_t ranks = ranksForSharing(options, grid);
   // A plan file lists the rewrites that were made for ranks that share a
   // sample.
@@ -185,19 +187,7 @@ void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createAddAdapters(adapters));
 }
 
-void addTrain(OpPassManager &manager, const PipelineOptions &options) {
-  manager.addPass(createDowncastDoubles());
-  // Before adapters and storage types, which take stacked experts for layers.
-  addRouting(manager, options);
-  // Before the rewrites, so that variables and masks do not depend on the plan.
-  addFineTuning(manager, options);
-  manager.addPass(createChooseStorage({spellingOf(options.frozenType).str(),
-                                       spellingOf(options.precision).str()}));
-  if (options.optimizer == "muon" ||
-      llvm::any_of(options.groups,
-                   [](StringRef rule) { return rule.contains("muon"); }))
-    manager.addPass(createMarkHiddenMatrices());
-  addLayerRewrites(manager, options);
+void addLossAndUpdates(OpPassManager &manager, const PipelineOptions &options) {
   // While the outputs beside the loss exist. A sum of terms logs its own.
   if (options.lossTerms.empty())
     manager.addPass(createLogScalars({options.loss}));
@@ -228,6 +218,38 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   if (options.precision == Precision::fp16)
     gradients.lossScale = options.lossScale;
   manager.addPass(createBuildGradients(gradients, options.hyperparameters));
+}
+
+void addBackwardCall(OpPassManager &manager, const PipelineOptions &options) {
+  const FunctionOptions &function = options.function;
+  bool evaluates = function.mode == FunctionMode::automatic
+                       ? !function.differentiatesWeights
+                       : function.mode == FunctionMode::evaluation;
+  manager.addPass(createMakeFunction(
+      {function.form.weights, function.form.data, evaluates}));
+  manager.addPass(createExpandTraining());
+  manager.addPass(createBuildBackward(
+      {function.differentiatesWeights, function.differentiatedInputs,
+       options.output, options.mayLackGradients}));
+}
+
+void addTrain(OpPassManager &manager, const PipelineOptions &options) {
+  manager.addPass(createDowncastDoubles());
+  // Before adapters and storage types, which take stacked experts for layers.
+  addRouting(manager, options);
+  // Before the rewrites, so that variables and masks do not depend on the plan.
+  addFineTuning(manager, options);
+  manager.addPass(createChooseStorage({spellingOf(options.frozenType).str(),
+                                       spellingOf(options.precision).str()}));
+  if (options.optimizer == "muon" ||
+      llvm::any_of(options.groups,
+                   [](StringRef rule) { return rule.contains("muon"); }))
+    manager.addPass(createMarkHiddenMatrices());
+  addLayerRewrites(manager, options);
+  if (options.function.isWanted)
+    addBackwardCall(manager, options);
+  else
+    addLossAndUpdates(manager, options);
   // Their gradients are shorter than those of their parts.
   manager.addPass(createExpandGroupNorms());
   // Gradient rules recompute what others have computed.
@@ -266,6 +288,8 @@ void addPartition(OpPassManager &manager) {
   manager.addPass(createSplitMicroBatches());
   // On micro-batches, so that it is known which values are sent only once.
   manager.addPass(createCutStages());
+  // When nothing needs to find gradients by their updates any more.
+  manager.addPass(createReturnGradients());
   // It is now known which ranks update which elements.
   manager.addPass(createBuildDirections());
   manager.addPass(createPartitionProgram());

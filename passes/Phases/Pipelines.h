@@ -13,6 +13,7 @@
 #ifndef PARTITA_PASSES_PHASES_PIPELINES_H
 #define PARTITA_PASSES_PHASES_PIPELINES_H
 
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/Optimizers/Optimizer.h"
 #include "mlir/IR/DialectRegistry.h"
 #include "passes/Phases/Inspection.h"
@@ -66,8 +67,29 @@ constexpr llvm::StringLiteral choicesOf(OutputKind) {
   return "auto|logits|probabilities";
 }
 
+/// Which mode a function's dropout and batch norm are in. `automatic` trains if
+/// the weights get gradients.
+enum class FunctionMode { automatic, training, evaluation };
+constexpr llvm::StringLiteral choicesOf(FunctionMode) {
+  return "auto|training|evaluation";
+}
+
+/// What --function and its options ask for.
+struct FunctionOptions {
+  bool isWanted = false;
+  /// These say whose gradients the backward call returns.
+  bool differentiatesWeights = true;
+  std::vector<std::string> differentiatedInputs;
+  FunctionMode mode = FunctionMode::automatic;
+  nn::FunctionForm form;
+  /// The last flag that was given and needs --function, and the last that a
+  /// function has no use for.
+  std::string ownFlag, trainingFlag;
+};
+
 /// What the phases need to know.
 struct PipelineOptions : planner::SearchOptions {
+  FunctionOptions function;
   /// cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME.
   std::string loss = "cross_entropy";
   /// Texts of TermRule. If there are any, `loss` is kSumOfTerms.

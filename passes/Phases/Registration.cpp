@@ -177,6 +177,9 @@ void registerPhase(Phase phase) {
         flags.finish();
         if (!flags.faults.empty())
           return onError(llvm::join(flags.faults, "; "));
+        if (std::string fault = checkFunctionOptions(flags.values);
+            !fault.empty())
+          return onError(fault);
         addPhase(manager, phase, flags.values);
         return success();
       },

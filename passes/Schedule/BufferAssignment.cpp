@@ -8,13 +8,15 @@
 // BufferAssignment.h has the terms and an example. This file implements
 // FunctionMemory, in the order of its constructor: values get storages, targets
 // are bound to their places, and lifetimes are computed. `reserve` and `place`
-// then choose the offsets. ClassMemory is in ClassMemory.cpp.
+// then choose the offsets. Targets.cpp has the binding, and ClassMemory.cpp the
+// fixed storages.
 //
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/BufferAssignment.h"
 #include "dialects/Dist/IR/Offload.h"
 #include "dialects/NN/IR/Experts.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/NN/IR/RowAccesses.h"
 #include "dialects/SPMD/IR/HostResults.h"
@@ -25,6 +27,15 @@
 
 using namespace mlir;
 using namespace partita;
+
+/// Returns the operand whose storage `value` takes over as a reshape or as an
+/// all-reduce, or null.
+static Value sharedOperandOf(Value value) {
+  Operation *op = value.getDefiningOp();
+  return isa_and_nonnull<nn::ReshapeOp, spmd::AllReduceOp>(op)
+             ? op->getOperand(0)
+             : Value();
+}
 
 FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
                                Timeline timeline, bool overlap)
@@ -38,6 +49,11 @@ FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
   // storage, and `bindTargets` might then be unable to give it its own place.
   for (Value value : terminator->getOperands())
     targets.insert(value);
+  // A function's results are too large to be copied after an all-reduce.
+  if (nn::compilesToFunction(function))
+    for (Value value : terminator->getOperands())
+      for (; value; value = sharedOperandOf(value))
+        targets.insert(value);
   for (Operation &op : function.front()) {
     if (nn::isUpdate(&op))
       targets.insert(localGradient(&op));
@@ -61,6 +77,7 @@ FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
   assignStorages();
   joinCollectives();
   bindTargets();
+  bindResults();
   bindMailboxes();
   computeLifetimes();
   if (fragments.isMarked())
@@ -222,9 +239,7 @@ void FunctionMemory::put(Value value, int storage) {
   storages[storage].last = std::max(storages[storage].last, lastUseOf(value));
 }
 
-/// Whether `value` has one use, and so has each value that it is a reshape of.
-/// That one user may then overwrite it.
-static bool hasOneReader(Value value) {
+bool partita::hasOneReader(Value value) {
   auto view = value.getDefiningOp<nn::ReshapeOp>();
   return value.hasOneUse() && (!view || hasOneReader(view.getX()));
 }
@@ -388,9 +403,11 @@ void FunctionMemory::joinCollectives() {
     int storage = storageOf(reduce.getX());
     // Only ordinary temporaries that are reduced in place can join. A target
     // should stay out, since it would have to be copied. The exception is the
-    // sums of a batch norm, which are gradients too: copying them costs less
-    // than another collective.
+    // sums of a batch norm, which are gradients too, and a function's small
+    // gradients: copying them costs less than another collective.
     bool mayMove = !targets.contains(reduce.getY()) ||
+                   (nn::compilesToFunction(function) &&
+                    nn::isSmallGradient(reduce.getType())) ||
                    reduce.getX().getDefiningOp<nn::NormalizeSumsOp>();
     return storageOf(reduce.getY()) == storage && storages[storage].isFree() &&
            mayMove && !isBucketed(reduce) && !isReturnedOnly(reduce);
@@ -415,130 +432,6 @@ void FunctionMemory::joinCollectives() {
     run.push_back(reduce);
   }
   close();
-}
-
-/// Turns the storage of `value` into `target`, so that the value is computed
-/// right there. Returns false if the storage is no ordinary temporary or has
-/// another size. The caller then has to add a copy.
-bool FunctionMemory::bind(Value value, const Storage &target) {
-  Storage &storage = storages[storageOf(value)];
-  // A gradient that is accumulated in its bucket is already in the right place.
-  if (storage.isFixed() && storage.purpose == target.purpose &&
-      target.purpose != spmd::Purpose::variable &&
-      target.purpose != spmd::Purpose::result && storage.name == target.name &&
-      storage.offset == target.offset)
-    return true;
-  if (!storage.isFree() || storage.bytes != target.bytes)
-    return false;
-  int64_t first = storage.first, last = storage.last;
-  storage = target;
-  storage.first = first;
-  storage.last = last;
-  fixedStorages[std::to_string(static_cast<int>(target.purpose)) + "/" +
-                target.name] = storageOf(value);
-  return true;
-}
-
-/// Whether `next` may overwrite `variable` as it is computed. No later
-/// operation may read the old value.
-bool FunctionMemory::canReplace(Value next, const Storage &variable) const {
-  Operation *producer = next.getDefiningOp();
-  if (!producer || !next.hasOneUse())
-    return false;
-  // A loop may read the old value where it writes the new one.
-  bool isLoop = isa<nn::FusedOp>(producer);
-  if (!isLoop && !isa<spmd::ReshardOp>(producer))
-    return false;
-  int64_t written = indexOf(producer);
-  return llvm::all_of(storageOfValue, [&](const auto &entry) {
-    auto [value, storage] = entry;
-    if (storages[storage].purpose != spmd::Purpose::variable ||
-        storages[storage].name != variable.name)
-      return true;
-    int64_t last = lastUseOf(value);
-    return isLoop ? last <= written && value.getType() == next.getType()
-                  : last < written;
-  });
-}
-
-/// Binds each variable's next value, each gradient and each result to its
-/// place, or adds a copy to that place.
-void FunctionMemory::bindTargets() {
-  // Variables are bound first, because their condition is the strictest: the
-  // old value may still be read. Gradients follow, and then results.
-  for (Operation &op : function.front()) {
-    auto assign = dyn_cast<nn::AssignOp>(op);
-    if (!assign)
-      continue;
-    Storage target = memory.variable(assign.getVariable());
-    // If a copy is needed, it comes at the end of the fragment or function:
-    // after the readers of the old value, but before the next micro-batch's
-    // forward pass.
-    int64_t end = fragments.isMarked()
-                      ? fragments.endOf(fragments.at(indexOf(assign)))
-                      : indexOf(function.front().getTerminator());
-    // An assignment that the model makes explicitly, unlike that of a running
-    // statistic, is copied at once, since the optimizer may update the same
-    // variable later. That is safe, because `isolateWrites` (Fragments.h) has
-    // given all later readers of the old value a copy of it.
-    if (assign.isOfModel())
-      end = indexOf(assign) + 1;
-    if (!canReplace(assign.getValue(), target) ||
-        !bind(assign.getValue(), target))
-      copies.push_back({end - 1, assign.getValue(), addStorage(target)});
-  }
-  auto bindGradient = [&](Value gradient, const Storage &target, bool mayBind) {
-    if (!mayBind || !bind(gradient, target))
-      copies.push_back({arrivals.readyAt(gradient.getDefiningOp()), gradient,
-                        addStorage(target)});
-  };
-  // A bucket is reduced in place, so a gradient that has other readers must be
-  // copied into it. For example, two biases that are added in a row have the
-  // same gradient value.
-  for (Operation &op : function.front()) {
-    if (!nn::isUpdate(&op) ||
-        temporaryGradients.contains(nn::updatedVariable(&op)))
-      continue;
-    Value gradient = localGradient(&op);
-    bool isReducedInBucket = gradient != op.getOperand(0);
-    bindGradient(gradient, memory.gradient(nn::updatedVariable(&op)),
-                 !isReducedInBucket || hasOneReader(gradient));
-  }
-  // A temporary bucket is freed once it is sent, so here too a gradient that
-  // has other readers must be copied.
-  for (const Bucket &bucket : memory.getBuckets())
-    for (StringRef name : bucket.parameters)
-      if (Value gradient = temporaryGradients.lookup(name))
-        bindGradient(gradient, member(TimedTask::send, name),
-                     isShardedSum(gradient.getDefiningOp()) ||
-                         hasOneReader(gradient));
-  Operation *terminator = function.front().getTerminator();
-  for (auto [i, value] : llvm::enumerate(terminator->getOperands())) {
-    auto name = function.getResultAttrOfType<StringAttr>(i, nn::kNameAttr);
-    Storage target = memory.result(
-        function.getName(), name ? name.str() : "result" + std::to_string(i));
-    if (!bind(value, target))
-      copies.push_back({indexOf(terminator) - 1, value, addStorage(target)});
-  }
-}
-
-/// Gives each send to another pipeline stage a mailbox, the buffer that the
-/// message is sent from. The value's own storage becomes the mailbox if it is
-/// written only in the fragment of the send, and only before the send.
-void FunctionMemory::bindMailboxes() {
-  for (auto send : function.getOps<spmd::SendOp>()) {
-    int id = storageOf(send.getX());
-    int64_t sent = indexOf(send), mark = fragments.markOf(fragments.at(sent));
-    auto isInTime = [&](const std::pair<Value, int> &entry) {
-      Operation *producer = entry.first.getDefiningOp();
-      return entry.second != id || isa<nn::ReshapeOp>(producer) ||
-             (mark < indexOf(producer) && indexOf(producer) < sent);
-    };
-    if (!storages[id].isFree() || !llvm::all_of(storageOfValue, isInTime))
-      id = addTemporary(send.getX(), nameOf(send));
-    storages[id].users = {{fragments.at(sent)}, int64_t(send.getChannel())};
-    mailboxes[send] = id;
-  }
 }
 
 /// Sets `first` and `last` of each storage and group. Communication is
@@ -616,10 +509,13 @@ void FunctionMemory::findUsers() {
       note(id, indexOf(producer));
     // The update reads the rank's shard of a gradient, and so does not use the
     // temporary bucket.
-    if (storages[id].purpose != spmd::Purpose::unreduced)
-      for (Operation *user : value.getUsers())
-        if (!nn::isUpdate(user))
-          note(id, indexOf(user));
+    if (storages[id].purpose == spmd::Purpose::unreduced)
+      continue;
+    for (OpOperand &use : value.getUses())
+      if (isa<func::ReturnOp>(use.getOwner()))
+        note(id, fragments.markOf(fragments.ofResult(use)));
+      else if (!nn::isUpdate(use.getOwner()))
+        note(id, indexOf(use.getOwner()));
   }
   for (const CopyStep &copy : copies) {
     note(storageOf(copy.from), copy.after);

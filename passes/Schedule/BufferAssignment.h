@@ -99,9 +99,9 @@ struct Storage {
   /// The type of the unsharded tensor and its layout, where they are known.
   mlir::Type global;
   dist::LayoutAttr layout;
-  /// For an input, the attributes that describe its values, such as the index
-  /// that the loss ignores.
-  mlir::DictionaryAttr inputAttributes;
+  /// For an input or a result, the attributes that describe its values, such as
+  /// the index that the loss ignores.
+  mlir::DictionaryAttr description;
   /// Set if the rank holds only a shard of the bucket. `offset` is then where
   /// that shard begins.
   spmd::ShardAttr shard;
@@ -330,6 +330,10 @@ public:
   /// The name of the input, variable or layer whose value `move` reshards.
   std::string sourceOf(spmd::ReshardOp move) const;
 
+  /// The index at which the compute stream waits for `collective`.
+  int64_t arrivalOf(mlir::Operation *collective) const {
+    return arrivals.arrivalOf(collective);
+  }
   /// The index of `op` in the function's body.
   int64_t indexOf(mlir::Operation *op) const { return arrivals.indexOf(op); }
 
@@ -349,6 +353,8 @@ private:
   void assignFused(mlir::Operation *op, int64_t i);
   void joinCollectives();
   void bindTargets();
+  void bindResults();
+  bool staysIn(mlir::Value value, size_t fragment) const;
   bool bind(mlir::Value value, const Storage &target);
   void computeLifetimes();
   void bindMailboxes();
@@ -391,6 +397,10 @@ private:
   std::vector<int> temporaries;
 };
 
+/// Whether `value` has one use, and so has each value that it is a reshape of.
+/// That one user may then overwrite it.
+bool hasOneReader(mlir::Value value);
+
 /// Returns the rank's own gradient for `update`, before its bucket is reduced:
 /// the operand of the bucketed all_reduce if there is one, and otherwise the
 /// update's operand.
@@ -401,7 +411,7 @@ mlir::Value localGradient(mlir::Operation *update);
 bool isBucketed(spmd::AllReduceOp reduce);
 
 /// Whether the result of `reduce` is only returned, so that no operation waits
-/// for it. This is never true in a pipeline.
+/// for it. This is never true in a pipeline or in a function.
 bool isReturnedOnly(spmd::AllReduceOp reduce);
 
 /// Reports an error that names the largest buffer if an arena has 2^48 bytes or

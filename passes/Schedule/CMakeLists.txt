@@ -33,6 +33,7 @@ partita_add_passes(Schedule
   ShardedReads.cpp
   SplitHalos.cpp
   SyncLowering.cpp
+  Targets.cpp
   Timeline.cpp
   LINK PartitaCalibration PartitaSimulator PartitaNN PartitaNNKernels
     PartitaSPMD PartitaLayouts)

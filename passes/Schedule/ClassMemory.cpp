@@ -16,6 +16,7 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/RowShards.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/SmallState.h"
 #include "dialects/NN/IR/Updates.h"
 #include "dialects/SPMD/IR/HostResults.h"
@@ -130,8 +131,9 @@ bool partita::isBucketed(spmd::AllReduceOp reduce) {
 
 bool partita::isReturnedOnly(spmd::AllReduceOp reduce) {
   // In a pipeline some classes also send the loss, and all must treat it alike.
-  return !dist::PipelineAttr::of(reduce) && reduce.getX().hasOneUse() &&
-         !reduce.getY().use_empty() &&
+  // A function waits for all its collectives before each call returns.
+  return !dist::PipelineAttr::of(reduce) && !nn::compilesToFunction(reduce) &&
+         reduce.getX().hasOneUse() && !reduce.getY().use_empty() &&
          llvm::all_of(reduce.getY().getUsers(), [](Operation *user) {
            return isa<func::ReturnOp>(user);
          });
@@ -564,7 +566,9 @@ void ClassMemory::placeInputs(ArrayRef<func::FuncOp> functions) {
            {nn::kLabelAttr, nn::kLimitAttr, nn::kIgnoreIndexAttr})
         if (auto value = nn::attrOf<Attribute>(input, key))
           attributes.append(key.split('.').second, value);
-      storage.inputAttributes = attributes.getDictionary(input.getContext());
+      if (StringAttr subject = nn::gradientSubjectOf(input))
+        attributes.append(kGradientOfAttr, subject);
+      storage.description = attributes.getDictionary(input.getContext());
       if (auto global = nn::attrOf<TypeAttr>(input, spmd::kGlobalAttr))
         storage.global = global.getValue();
       storage.layout = nn::attrOf<dist::LayoutAttr>(input, dist::kLayoutAttr);
@@ -592,6 +596,10 @@ void ClassMemory::placeResults(func::FuncOp function) {
       storage.global = global.getValue();
     storage.layout =
         function.getResultAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
+    if (Attribute subject = function.getResultAttr(i, kGradientOfAttr))
+      storage.description = DictionaryAttr::get(
+          function.getContext(),
+          Builder(function).getNamedAttr(kGradientOfAttr, subject));
     results[(function.getName() + "/" + storage.name).str()] = storage;
   }
 }

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/Fragments.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "passes/Schedule/Overlap.h"
@@ -65,7 +66,7 @@ void partita::separateFragments(func::FuncOp function) {
       assigned.insert(variable.getSymName());
   auto isOverwritten = [&](Value value) {
     auto read = value.getDefiningOp<nn::ReadOp>();
-    return isa<BlockArgument>(value) ||
+    return (isa<BlockArgument>(value) && !nn::gradientSubjectOf(value)) ||
            (read && assigned.contains(read.getVariable()));
   };
 
@@ -166,6 +167,12 @@ FragmentMap::FragmentMap(func::FuncOp function) {
 size_t FragmentMap::at(int64_t index) const {
   ArrayRef<int64_t> later = ArrayRef(begins).drop_front().drop_back();
   return llvm::upper_bound(later, index) - later.begin();
+}
+
+size_t FragmentMap::ofResult(OpOperand &returned) const {
+  return nn::compilesToFunction(returned.getOwner())
+             ? size_t(nn::passOfUse(returned) != nn::Pass::forward)
+             : at(begins.back());
 }
 
 size_t FragmentMap::ofRead(Operation *read, int64_t index) const {

@@ -45,6 +45,9 @@ public:
   size_t at(int64_t index) const;
   /// Returns the fragment that a read at an index serves.
   size_t ofRead(mlir::Operation *read, int64_t index) const;
+  /// Returns the fragment by whose end a result is due. A function's forward
+  /// call returns the outputs; all other results may wait for the last one.
+  size_t ofResult(mlir::OpOperand &returned) const;
   /// Returns the index of a fragment's mark; -1 without marks.
   int64_t markOf(size_t fragment) const {
     return isMarked() ? begins[fragment] : -1;

@@ -10,7 +10,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/FunctionSchedule.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/NN/IR/Signature.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/IR/IRMapping.h"
@@ -21,6 +23,21 @@ using namespace partita;
 using spmd::FragmentKind;
 
 namespace {
+
+/// A function has no buckets, so the collectives of its weights' gradients
+/// stand among those of its layers.
+spmd::Payload payloadOf(Operation *collective) {
+  auto module = collective->getParentOfType<ModuleOp>();
+  auto isOfWeight = [&](OpOperand &use) {
+    StringAttr subject = nn::gradientSubjectOf(use);
+    return subject && module.lookupSymbol<nn::VariableOp>(subject);
+  };
+  return nn::compilesToFunction(module) &&
+                 (collective->hasAttr(dist::kSyncAttr) ||
+                  llvm::any_of(collective->getUses(), isOfWeight))
+             ? spmd::Payload::gradients
+             : spmd::Payload::values;
+}
 
 /// Emits the operations of one function on tensors, in their order. The caller
 /// decides into which fragments they go.
@@ -323,11 +340,15 @@ private:
   /// Issues an all-reduce once the compute stream has come this far; returns
   /// the event that marks its end.
   int64_t communicate(spmd::AllReduceOp reduce, Value buffer,
-                      const Twine &label,
-                      spmd::Payload purpose = spmd::Payload::values) {
+                      const Twine &label, spmd::Payload purpose) {
     out.release();
-    out.communicate(reduce.getLoc(), spmd::Collective::all_reduce, purpose,
-                    buffer, reduce.getAxes(), label, reduce.getReduction());
+    spmd::CommunicateOp call =
+        out.communicate(reduce.getLoc(), spmd::Collective::all_reduce, purpose,
+                        buffer, reduce.getAxes(), label, reduce.getReduction());
+    if (auto sync = reduce->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr);
+        sync && sync.getAlgorithm() != dist::Algorithm::automatic)
+      call.setAlgorithmAttr(
+          spmd::AlgorithmAttr::get(out.getContext(), sync.getAlgorithm()));
     return out.recordDone();
   }
 
@@ -353,6 +374,9 @@ private:
       return;
     for (Value operand : op->getOperands())
       completeValue(operand);
+    for (InFlight entry : std::vector(inFlight))
+      if (entry.move && memory.arrivalOf(entry.move) == memory.indexOf(op))
+        completeValue(entry.move.getY());
   }
 
   void completeValue(Value value) {
@@ -425,7 +449,7 @@ private:
     launchReshard(move, spmd::LaunchOp::kPack, x, staging);
     out.release();
     auto call = out.communicate(move->getLoc(), *move.getReshard().getKind(),
-                                spmd::Payload::values, staging, move.getAxes(),
+                                payloadOf(move), staging, move.getAxes(),
                                 labelOf(move), move.getReduction());
     call.setReshardAttr(move.getReshard());
     start({out.recordDone(), move, staging, {move.getY()}});
@@ -454,7 +478,9 @@ private:
         return;
     // What was copied is combined where the copy lies.
     Value buffer = bufferOf(reduce.getY());
-    start({communicate(reduce, buffer, "values of " + name),
+    spmd::Payload payload = payloadOf(reduce);
+    start({communicate(reduce, buffer, stringifyEnum(payload) + " of " + name,
+                       payload),
            /*move=*/nullptr,
            Value(),
            {reduce.getY()}});
@@ -475,13 +501,14 @@ private:
     Value buffer = out.declareFlat(spmd::Purpose::bucket, name + " values",
                                    begin, bytes, type.getElementType());
     InFlight entry;
-    std::string label = "values of " + name;
+    spmd::Payload payload = payloadOf(first);
+    std::string label = stringifyEnum(payload).str() + " of " + name;
     llvm::StringSet<> names;
     for (Operation *member : members)
       names.insert(locationName(member->getLoc()));
     if (names.size() > 1)
       label += " and " + std::to_string(names.size() - 1) + " more";
-    entry.done = communicate(first, buffer, label);
+    entry.done = communicate(first, buffer, label, payload);
     for (Operation *member : members)
       entry.values.push_back(cast<spmd::AllReduceOp>(member).getY());
     start(std::move(entry));
@@ -511,6 +538,17 @@ ScheduleBuilder buildFunction(func::FuncOp from, const Rings *rings = nullptr) {
   if (std::optional<spmd::Phase> phase = spmd::phaseOf(from))
     spmd::setPhase(out.getFunction(), *phase);
   return out;
+}
+
+/// Declares the arguments and results of a function in their order, which its
+/// caller sees. Every class has all of them, even if its shard is empty.
+void declareInterface(ScheduleBuilder &out, const ClassMemory &memory,
+                      func::FuncOp step) {
+  for (auto [i, type] : llvm::enumerate(step.getArgumentTypes()))
+    out.declare(memory.input(step, i), cast<ShapedType>(type));
+  for (auto [i, type] : llvm::enumerate(step.getResultTypes()))
+    out.declare(memory.result(step.getName(), nn::resultName(step, i)),
+                cast<ShapedType>(type));
 }
 
 /// Emits the prologue and its call, unless there is nothing to do in it.
@@ -566,6 +604,8 @@ void partita::scheduleStep(const ClassContext &context,
                            const Rings &rings) {
   ScheduleBuilder out = buildFunction(last.getFunction(), &rings);
   BucketSchedule buckets(out, context.memory, context.order, /*isStep=*/true);
+  if (nn::compilesToFunction(out.getFunction()))
+    declareInterface(out, context.memory, last.getFunction());
   emitPrologue(out, buckets, loop ? *loop : last);
 
   // These buckets are still in flight when the next forward call begins.
@@ -587,7 +627,9 @@ void partita::scheduleStep(const ClassContext &context,
   FunctionSchedule body(context, last, out, buckets);
   SmallVector<spmd::FragmentOp> fragments = body.emitPasses(loop != nullptr);
   // The update has no slot, so it cannot read a result that lies in one.
-  if (spmd::scheduleOf(out.getFunction()).getNumSlots() > 1)
+  // A function has no call for it.
+  if (spmd::scheduleOf(out.getFunction()).getNumSlots() > 1 ||
+      nn::compilesToFunction(out.getFunction()))
     body.finish();
   fragments.push_back(out.beginFragment(FragmentKind::update));
   body.emitUpTo(TimedTask::kEnd, spmd::Section::update);

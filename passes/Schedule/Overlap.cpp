@@ -13,6 +13,7 @@
 #include "passes/Schedule/Overlap.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "passes/Analysis/Simulator/StepSketch.h"
@@ -82,6 +83,22 @@ Arrivals::Arrivals(func::FuncOp function, bool overlap) : overlap(overlap) {
     index[&op] = i;
     end = i;
   }
+  if (!nn::compilesToFunction(function))
+    return;
+  // Nothing reads a returned gradient, and a second copy of the model would
+  // pile up in the buffers of their reshards. So each arrives when the large
+  // one after the next begins.
+  SmallVector<Operation *> older, newer;
+  for (auto move : function.getOps<spmd::ReshardOp>()) {
+    if (!spmd::isCollective(move) || firstUseOf(move.getY()) != end)
+      continue;
+    if (!nn::isSmallGradient(move.getGlobalType())) {
+      for (Operation *each : older)
+        deadlines[each] = indexOf(move);
+      older = std::exchange(newer, {});
+    }
+    newer.push_back(move);
+  }
 }
 
 int64_t Arrivals::firstUseOf(Value value) const {
@@ -94,9 +111,11 @@ int64_t Arrivals::firstUseOf(Value value) const {
 }
 
 int64_t Arrivals::arrivalOf(Operation *collective) const {
-  return overlap && !collective->hasAttr(spmd::kAtOnceAttr)
-             ? firstUseOf(collective->getResult(0))
-             : indexOf(collective);
+  if (!overlap || collective->hasAttr(spmd::kAtOnceAttr))
+    return indexOf(collective);
+  auto deadline = deadlines.find(collective);
+  return deadline != deadlines.end() ? deadline->second
+                                     : firstUseOf(collective->getResult(0));
 }
 
 int64_t Arrivals::lastUseOf(Value value) const {

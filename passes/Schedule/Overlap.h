@@ -63,7 +63,8 @@ public:
   int64_t indexOf(mlir::Operation *op) const { return index.lookup(op); }
   /// The index of the first operation that uses the result of `collective`, not
   /// counting reshapes, or of the terminator if there is none. Without overlap,
-  /// or with `spmd.at_once`, it is the collective's own index.
+  /// or with `spmd.at_once`, it is the collective's own index. A reshard for a
+  /// function's caller arrives early, so that its buffers can be reused.
   int64_t arrivalOf(mlir::Operation *collective) const;
   /// The index of the operation after which the results of `producer` are
   /// available. Null stands for an argument of the function, and gives -1.
@@ -83,7 +84,7 @@ private:
 
   bool overlap;
   int64_t end = 0;
-  llvm::DenseMap<mlir::Operation *, int64_t> index;
+  llvm::DenseMap<mlir::Operation *, int64_t> index, deadlines;
 };
 
 /// Returns the value that `value` is a reshape of, through any number of

@@ -41,6 +41,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Function.h"
 #include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -384,6 +385,10 @@ bool usesCopyStreams(func::FuncOp function) {
 
 struct PruneWaitsPass : partita::impl::PruneWaitsBase<PruneWaitsPass> {
   void runOnOperation() override {
+    // The caller may use any tensor between two calls of a function, so a wait
+    // is needed even if a later one covers all that the step itself does.
+    if (nn::compilesToFunction(getOperation()))
+      return;
     llvm::MapVector<Signature, SmallVector<func::FuncOp>,
                     std::map<Signature, unsigned>>
         texts;

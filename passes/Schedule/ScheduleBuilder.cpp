@@ -72,7 +72,7 @@ spmd::BufferOp ScheduleBuilder::declare(const Storage &storage, ShapedType type,
     buffer.setGroup(group);
   if (rings)
     rings->describe(buffer);
-  for (NamedAttribute each : NamedAttrList(storage.inputAttributes))
+  for (NamedAttribute each : NamedAttrList(storage.description))
     buffer->setAttr(each.getName(), each.getValue());
   names.insert({storage.purpose, storage.name});
   return lastBuffer = buffer;

@@ -17,6 +17,7 @@
 #include "dialects/Dist/Interfaces/EqualOps.h"
 #include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/Updates.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
@@ -313,6 +314,7 @@ private:
       if (failed(verifyDirections(entry)))
         return failure();
       entry.isSeparated = dist::PipelineAttr::of(module) ||
+                          nn::compilesToFunction(module) ||
                           classOp.getSchedule().getNumSlots() > 1;
       if (failed(verifySchedule(classOp.getSchedule(), entry)))
         return failure();
@@ -589,6 +591,10 @@ private:
                                   : entry.memory->temporariesBegin(function)));
     entry.classOp.setPersistentBytes(begin);
     entry.classOp.setArenaBytes(end);
+    if (nn::compilesToFunction(entry.classOp))
+      entry.classOp->setAttr(
+          kSavedBytesAttr,
+          Builder(&getContext()).getI64IntegerAttr(ringsEnd - begin));
     return ringsEnd;
   }
 

@@ -82,7 +82,8 @@ private:
                             StringRef name) {
     auto copy = cast<func::FuncOp>(builder.clone(*forward));
     copy.setName(name);
-    specializeForMode(copy, /*training=*/name == "step");
+    bool isStep = name == "step";
+    specializeForMode(copy, /*training=*/isStep, /*hasGradients=*/isStep);
     return copy;
   }
 

@@ -81,7 +81,8 @@ LogicalResult partita::lowerAssumptions(ModuleOp module) {
   auto step = module.lookupSymbol<func::FuncOp>("step");
   if (step.getOps<AssumeOp>().empty())
     return success();
-  dropAssumptionsOfLabels(module.lookupSymbol<func::FuncOp>("predict"), step);
+  if (auto predict = module.lookupSymbol<func::FuncOp>("predict"))
+    dropAssumptionsOfLabels(predict, step);
 
   SetVector<Attribute> messages;
   for (auto function : module.getOps<func::FuncOp>()) {

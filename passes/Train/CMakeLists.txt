@@ -16,6 +16,7 @@ partita_add_passes(Train
   LinearLayers.cpp
   LogScalars.cpp
   LossSum.cpp
+  MakeFunction.cpp
   MixedPrecision.cpp
   Modes.cpp
   OptimizerChoice.cpp
@@ -24,6 +25,7 @@ partita_add_passes(Train
   PreferenceLoss.cpp
   Probabilities.cpp
   Rematerialize.cpp
+  ReverseSweep.cpp
   RuleText.cpp
   SampleSums.cpp
   SetDropout.cpp

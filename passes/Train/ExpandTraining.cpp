@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Modes.h"
@@ -185,8 +186,9 @@ void chooseMode(func::FuncOp function, bool training) {
 struct ExpandTrainingPass
     : partita::impl::ExpandTrainingBase<ExpandTrainingPass> {
   void runOnOperation() override {
+    std::optional<FunctionForm> form = FunctionForm::of(getOperation());
     for (auto function : getOperation().getOps<func::FuncOp>()) {
-      bool training = function.getName() == "step";
+      bool training = form ? !form->evaluates : function.getName() == "step";
       chooseMode(function, training);
       RunningStatistics running;
       function.walk([&](Operation *op) {

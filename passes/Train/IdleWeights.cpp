@@ -47,7 +47,8 @@ namespace {
 class GradientPaths {
 public:
   explicit GradientPaths(func::FuncOp step) : symbols(step->getParentOp()) {
-    values.insert(step.front().getTerminator()->getOperand(0));
+    Operation *exit = step.front().getTerminator();
+    values.insert(exit->operand_begin(), exit->operand_end());
   }
 
   /// Follows all paths on which the gradient may be nonzero, and returns the

@@ -43,6 +43,7 @@
 
 #include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/Partita/LayerName.h"
@@ -509,9 +510,10 @@ private:
   /// which the layer's other gradients read anyway.
   void shareWithSums() {
     for (auto [value, copy] : copies) {
+      // A gradient that a function is given may be summed before it is copied.
       // CSE may have merged the bias gradients of an f32 layer and a 16-bit
       // layer, so skip a value that has any user which stays in f32.
-      if (passOf(value) == nn::Pass::forward ||
+      if (passOf(value) == nn::Pass::forward || isa<BlockArgument>(value) ||
           llvm::any_of(value.getUsers(),
                        [&](Operation *user) { return staysF32(user); }))
         continue;
@@ -616,7 +618,8 @@ struct MixedPrecisionPass
     else if (name == "fp16")
       half = FloatType::getF16(&getContext());
     bool isKnown = half || name == "tf32";
-    if (!isKnown || !step || step.getNumResults() != 1) {
+    if (!isKnown || !step ||
+        (step.getNumResults() != 1 && !compilesToFunction(module))) {
       module.emitError() << (isKnown
                                  ? "has no function @step with a loss"
                                  : "unknown type '" + name +

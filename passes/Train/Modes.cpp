@@ -28,14 +28,16 @@ static void answer(IsTrainingOp question, bool training) {
   question.replaceAllUsesWith(constant);
 }
 
-void partita::specializeForMode(func::FuncOp function, bool training) {
+void partita::specializeForMode(func::FuncOp function, bool training,
+                                bool hasGradients) {
   bool isChanged = false;
   for (Operation &op : llvm::make_early_inc_range(function.front())) {
     if (!training && op.removeAttr(kUnusedNormAttr))
       isChanged = true;
     if (auto question = dyn_cast<IsTrainingOp>(op))
       answer(question, training);
-    else if (training || !isa<AssignOp, CustomGradientOp>(op))
+    else if (isa<CustomGradientOp>(op) ? hasGradients
+                                       : training || !isa<AssignOp>(op))
       continue;
     if (auto custom = dyn_cast<CustomGradientOp>(op))
       custom->replaceAllUsesWith(custom.getValues());

@@ -14,8 +14,9 @@
 namespace partita {
 
 /// Keeps of a copy of the model what runs in one mode. Evaluation writes no
-/// tensor and needs no gradient rule.
-void specializeForMode(mlir::func::FuncOp function, bool training);
+/// tensor. Gradient rules stay only if the copy `hasGradients`.
+void specializeForMode(mlir::func::FuncOp function, bool training,
+                       bool hasGradients);
 
 /// Returns the value of a scalar condition that only asks whether dropout is
 /// off. ONNX has no other way to ask for the mode, so the Python package

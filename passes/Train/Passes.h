@@ -12,6 +12,7 @@
 #ifndef PARTITA_PASSES_TRAIN_PASSES_H
 #define PARTITA_PASSES_TRAIN_PASSES_H
 
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/Optimizers/Optimizer.h"
 #include "mlir/Pass/Pass.h"
 #include <memory>

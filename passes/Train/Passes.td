@@ -12,6 +12,7 @@
 #define PARTITA_PASSES_TRAIN_PASSES_TD
 
 include "mlir/Pass/PassBase.td"
+include "passes/Train/FunctionPasses.td"
 
 def SetDropout : Pass<"partita-set-dropout", "::mlir::ModuleOp"> {
   let summary = "switch dropout on at a given rate";

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/CompilerBug.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -33,6 +34,7 @@ struct VerifyTrainPass : partita::impl::VerifyTrainBase<VerifyTrainPass> {
     bool mayLackEval = loss && loss.getValue().starts_with("output:");
     for (StringRef name : {"step", "eval", "predict"})
       if (!(name == "eval" && mayLackEval) &&
+          (name == "step" || !nn::compilesToFunction(module)) &&
           !module.lookupSymbol<func::FuncOp>(name)) {
         dist::emitContractError(module, "train") << "there must be a "
                                                     "function @"
@@ -52,12 +54,19 @@ struct VerifyTrainPass : partita::impl::VerifyTrainBase<VerifyTrainPass> {
       if (nn::isScheduledForm(op))
         refuse(op, "this form of '" + op->getName().getStringRef() +
                        "' belongs to the schedule phase");
-      for (Value operand : op->getOperands())
-        if (nn::passOf(operand) > nn::passOf(op))
+      for (OpOperand &use : op->getOpOperands())
+        if (nn::passOf(use.get()) > nn::passOfUse(use))
           refuse(op, "an operation of the " + stringifyPass(nn::passOf(op)) +
                          " pass uses a result of the " +
-                         stringifyPass(nn::passOf(operand)) + " pass");
+                         stringifyPass(nn::passOf(use.get())) + " pass");
       bool isUpdate = nn::isUpdate(op);
+      if (auto general = dyn_cast<nn::UpdateOp>(op);
+          isUpdate &&
+          nn::compilesToFunction(module) !=
+              (general && general.getOptimizer() == nn::kExportOptimizer))
+        refuse(op, "the updates of a function, and no others, must have the "
+                   "optimizer '" +
+                       nn::kExportOptimizer + "'");
       if (isUpdate != (nn::passOf(op) == nn::Pass::update))
         refuse(op, "the update pass must consist of the optimizer's updates");
       if (!isUpdate && !isa<nn::AssignOp>(op))

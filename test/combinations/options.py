@@ -171,6 +171,23 @@ OPTIONS = {
     "entries": ["", "--entry batch=7,optional", "--eval-entry optional"],
 }
 
+# The groups that test_function_pairs.py adds. Its rows all have --function.
+OF_FUNCTIONS = {
+    "function": ["--function"],
+    "gradients": ["", "--gradients none", "--gradients weights{float_input}"],
+    "mode": ["", "--function-mode training", "--function-mode evaluation"],
+    "weights layout": ["", "--weights-layout first", "--weights-layout rows"],
+    "data layout": ["", "--data-layout first", "--data-layout replicated"],
+}
+
+# A function refuses the options that match, with the name of one of their flags.
+NOT_OF_FUNCTIONS = (
+    "^(loss|smoothing|class weights|ignored class|balancing|optimizer|average"
+    "|clipping|groups|state type|comm precision|micro-batches|offloading|pipeline"
+    "|state shares|entries): .|nf4|--eval-precision|--loss-scale|--zero-group"
+    "|--zero [123]|parameter_server|zero2|gossip|diloco"
+)
+
 # These groups are options of the program, which the compiler does not get.
 OF_THE_PROGRAM = ["samples", "engines"]
 

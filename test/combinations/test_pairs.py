@@ -30,6 +30,7 @@ from options import (
     FIXED_ROWS,
     IRRELEVANT,
     MACHINE,
+    OF_FUNCTIONS,
     OF_THE_PROGRAM,
     OPTIONS,
     PENALTY,
@@ -54,6 +55,7 @@ def check_flags():
     text = run("partita", "compile", "--help")
     known = dict(re.findall(r"^ {1,4}(--[\w-]+)(?: (\S+))?", text, re.M))
     used = "".join(f"{x} " for group, x in ALL if group not in OF_THE_PROGRAM)
+    used += "".join(f"{x} " for group in OF_FUNCTIONS.values() for x in group)
     used += " ".join(model.usual_loss for model in MODELS.values())
     listed = {*re.findall(r"--[\w-]+", used), *IRRELEVANT}
     problems = [

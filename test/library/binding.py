@@ -259,10 +259,18 @@ class Library:
         return identifier.raw
 
 
+def load_copy(path: str | Path) -> Library:
+    """Loads a library that `partita compile` has built, under a new path."""
+    copy = Path(tempfile.mkdtemp(prefix="library-", dir=Path(path).parent), "model.so")
+    shutil.copy(path, copy)
+    shutil.copytree(f"{path}.src", f"{copy}.src", symlinks=True)
+    return Library(copy)
+
+
 def build_library(folder: str | Path, target: str) -> Library:
     """Builds an emitted folder quickly, for "cpu" or for emulated "cuda"."""
     # A process loads a path only once, so each library gets a new one.
-    path = Path(tempfile.mkdtemp(prefix="library-", dir="."), "model.so")
+    path = Path(tempfile.mkdtemp(prefix="library-", dir=Path(folder).parent), "model.so")
     shutil.copytree(folder, f"{path}.src", symlinks=True)
     toolchain_for(target, kind="Library").build(f"{path}.src", str(path))
     return Library(path)

@@ -25,6 +25,9 @@ modes:
 With --short, a network has local or global batch norm, a balancing loss or a
 metric across samples, and its devices are too small for data parallelism.
 
+With --function, it is compiled to a function on 1 to 4 ranks. Three calls are
+alive at once, and must give the twin's outputs, gradients and running statistics.
+
 verdicts, of which those in capitals fail the run:
   ok         the program is right
   refused    the compiler gave a reason that is meant for users
@@ -43,6 +46,7 @@ import sys
 from pathlib import Path
 
 import torch
+from function_trial import FunctionCase, FunctionTrial
 from pin_trial import PinTrial
 from plans import Case, ShortCase, joined
 from random_network import Network
@@ -118,6 +122,7 @@ def parse_arguments(words):
     add("workdir", type=Path, help="keeps the files of each seed that fails")
     add("--large", action="store_true", help="add a tensor of 36 MB")
     add("--short", action="store_true", help="make the search save memory")
+    add("--function", action="store_true", help="compile to a function")
     add("--shrink", action="store_true", help="reduce each seed that fails")
     add("--perturb", action="store_true", help="falsify an update of the twin")
     return parser.parse_args(words)
@@ -129,15 +134,20 @@ def main(words):
     torch.set_num_threads(1)
     torch.backends.mkldnn.enabled = False
     workdir, target = arguments.workdir.resolve(), TARGETS.get(arguments.mode)
-    toolchain = target and toolchain_for(target)
+    toolchain = target and not arguments.function and toolchain_for(target)
     counts = collections.Counter()
     for seed in arguments.seeds:
-        drawn = ShortCase if arguments.short else Case
+        drawn, usual = (
+            (FunctionCase, FunctionTrial)
+            if arguments.function
+            else (ShortCase, ShortTrial)
+            if arguments.short
+            else (Case, Trial)
+        )
         case = drawn(seed, arguments.mode, arguments.large)
         folder = workdir / str(seed)
 
-        def judge(case=case, folder=folder):
-            usual = ShortTrial if arguments.short else Trial
+        def judge(case=case, folder=folder, usual=usual):
             kind = TRIALS.get(arguments.mode, usual)
             return kind(case, folder, arguments, toolchain).judge()
 

@@ -28,6 +28,13 @@ def long(command):
         long("pins 923..1099"),
         "quick 0..2 --short",
         long("quick 3..59 --short"),
+        "compile 0..17 --function",
+        long("compile 18..899 --function"),
+        "quick 0..2 --function",
+        long("quick 3..134 --function"),
+        "emulated 301 --function",
+        long("emulated 302..364 --function"),
+        long("optimized 200..217 --function"),
         # Large tensors bring the fused loss head, chunked evaluation and other
         # schedules.
         "compile 400 --large",
@@ -41,4 +48,10 @@ def test_seeds(command):
 
 def test_a_wrong_update_is_noticed(capsys):
     assert random_programs.main(["quick", "0", ".", "--perturb"]) == 1
+    assert "1 WRONG" in capsys.readouterr().out
+
+
+def test_a_wrong_gradient_of_a_function_is_noticed(capsys):
+    words = ["quick", "0", ".", "--function", "--perturb"]
+    assert random_programs.main(words) == 1
     assert "1 WRONG" in capsys.readouterr().out

@@ -5,6 +5,7 @@ add_library(PartitaCheck STATIC
   CallValues.cpp
   CheckCalls.cpp
   CheckEntries.cpp
+  CheckFunction.cpp
   CheckGossip.cpp
   CheckMicroBatches.cpp
   CheckNorm.cpp

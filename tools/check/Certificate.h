@@ -99,7 +99,10 @@ struct DimCut {
   std::vector<Bytes> ranges;
 };
 
+/// A trained weight, or a result of a function.
 struct Parameter {
+  /// Which of the two it is, for messages.
+  std::string noun = "parameter";
   std::string name;
   std::string type;
   std::vector<std::int64_t> shape;
@@ -187,6 +190,8 @@ struct Buffer {
   /// The shard that it is, or that it lies in; else -1. The `bytes` of a shard
   /// are those of its whole bucket, its `count` is what the rank allocates.
   int shard = -1;
+  /// True for a gradient that a function takes or returns.
+  bool isCallersGradient = false;
 
   std::int64_t elements() const;
   /// Returns its bytes for a micro-batch that was given `slot`.
@@ -532,6 +537,8 @@ struct RankClass {
   int pipeRank = 0;
   std::vector<int> stages;
   std::int64_t arena = 0, persistent = 0, host = 0, hostPersistent = 0;
+  /// The bytes of a function's block, which follows the persistent part.
+  std::int64_t saved = 0;
   std::vector<Shard> shards;
   std::vector<ParameterUse> parameters;
   std::vector<Phase> phases;
@@ -617,6 +624,10 @@ struct Certificate {
   std::int64_t servers = 0;
   Gossip gossip;
   std::vector<Parameter> parameters;
+  /// True if the caller runs the forward and the backward fragment as it likes.
+  /// Such a program has no `parameters`.
+  bool isFunction = false;
+  std::vector<Parameter> results;
   /// The model's own code gives these variables a new value in each step.
   std::set<std::string> written;
   /// No two are equal.

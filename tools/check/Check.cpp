@@ -108,6 +108,8 @@ public:
       for (auto [in, phase] : classes) {
         checkStaging(*in, *phase, report);
         checkStreams(*in, *phase, report);
+        if (certificate.isFunction)
+          checkFunction(*in, *phase, report);
       }
       if (report.getFindings().size() == before)
         checkValues(certificate, classes, report);
@@ -135,8 +137,12 @@ public:
         std::to_string(certificate.classes.size()) +
         (certificate.classes.size() == 1 ? " class" : " classes");
     text += ") match and end; " + number(counts.messages, "message") +
-            " received as sent; " +
-            number(certificate.parameters.size(), "gradient") +
+            " received as sent; ";
+    if (certificate.isFunction)
+      return text + number(certificate.results.size(), "result") +
+             " covered once and not partial; no races; the calls share only "
+             "the weights and the saved block";
+    text += number(certificate.parameters.size(), "gradient") +
             " reduced and used once; no races; weights add up to batch " +
             std::to_string(certificate.batch);
     if (certificate.hasStages())

@@ -33,6 +33,7 @@ public:
       isGood &= checkTiling(certificate.parameters[i]);
     if (isGood)
       checkParts();
+    checkResults();
     return isGood ? classOf : ClassOfRank();
   }
 
@@ -251,8 +252,8 @@ private:
     for (const DimCut &cut : parameter.cut)
       for (int axis : cut.axes) {
         if (seen >> axis & 1) {
-          report.add({"an axis cuts two dimensions of a parameter",
-                      "parameter " + parameter.name,
+          report.add({"an axis cuts two dimensions of a " + parameter.noun,
+                      parameter.noun + " " + parameter.name,
                       "axis " + certificate.grid[axis].name + " twice",
                       "once, so that all combinations of parts exist",
                       "split one of the dimensions over another axis"});
@@ -266,9 +267,10 @@ private:
   bool refuseTiling(const Parameter &parameter, std::size_t d,
                     std::int64_t covered, std::int64_t next) {
     report.add(
-        {next < covered ? "shards of a parameter overlap"
-                        : "shards of a parameter leave a gap",
-         "parameter " + parameter.name + ", dimension " + std::to_string(d),
+        {"shards of a " + parameter.noun +
+             (next < covered ? " overlap" : " leave a gap"),
+         parameter.noun + " " + parameter.name + ", dimension " +
+             std::to_string(d),
          "a shard ends at " + std::to_string(covered) + ", " +
              (next == parameter.shape[d] ? "the dimension ends at "
                                          : "the next begins at ") +
@@ -285,11 +287,27 @@ private:
     for (const RankClass &in : certificate.classes)
       if (!in.isServers)
         for (const ParameterUse &use : in.parameters)
-          checkPart(in, use);
+          checkPart(in, certificate.parameters[use.parameter], use.value);
   }
 
-  void checkPart(const RankClass &in, const ParameterUse &use) {
-    const Parameter &parameter = certificate.parameters[use.parameter];
+  /// The results of a function are covered once by the shards of the ranks.
+  void checkResults() {
+    for (const Parameter &result : certificate.results) {
+      if (!checkTiling(result))
+        continue;
+      for (const RankClass &in : certificate.classes) {
+        Bytes shard;
+        if (const Phase *step = in.findPhase("step"))
+          for (const Buffer &buffer : step->buffers)
+            if (buffer.purpose == Purpose::result && buffer.name == result.name)
+              shard = buffer.bytes;
+        checkPart(in, result, shard);
+      }
+    }
+  }
+
+  void checkPart(const RankClass &in, const Parameter &parameter,
+                 const Bytes &shard) {
     std::int64_t width = widthOf(parameter.type);
     for (const RankRange &range : in.ranks)
       for (std::int64_t r = range.first; r <= range.last; r += range.step) {
@@ -308,11 +326,11 @@ private:
                    certificate.coordinate(r, axis);
           elements *= std::max<std::int64_t>(cut.ranges[part].size(), 0);
         }
-        if (elements * width != use.value.size()) {
+        if (elements * width != shard.size()) {
           report.add({"a rank's shard has another size than its class says",
                       placeOf(in, nullptr) + ", rank " + std::to_string(r) +
-                          ", parameter " + parameter.name,
-                      std::to_string(use.value.size()) + " bytes",
+                          ", " + parameter.noun + " " + parameter.name,
+                      std::to_string(shard.size()) + " bytes",
                       std::to_string(elements * width) +
                           " bytes: " + std::to_string(elements) +
                           " elements of " + parameter.type,

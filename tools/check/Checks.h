@@ -204,6 +204,10 @@ void checkStaging(const RankClass &in, const Phase &phase, Report &report);
 void checkOrder(const Certificate &certificate, const ClassOfRank &classOf,
                 const Meetings &meetings, Report &report);
 
+/// Checks that the two calls of a function share nothing but the weights and
+/// the block of saved values, so that other calls may run between them.
+void checkFunction(const RankClass &in, const Phase &step, Report &report);
+
 /// A class and its phase of a name.
 struct ClassPhase {
   const RankClass *in;

@@ -57,6 +57,8 @@ public:
       certificate.written.insert(fields.string("name"));
       fields.finish();
     }
+    if (const Json *function = members.optional("function"))
+      readFunction(*function);
     if (const Json *gossip = members.optional("gossip"))
       readGossip(*gossip);
     for (const Json &entry : members.list("tables"))
@@ -221,9 +223,9 @@ private:
     to.shards.push_back(std::move(shard));
   }
 
-  void readParameter(const Json &value) {
-    Members members(value, "a parameter");
+  Parameter readTensor(Members &members, const std::string &noun) {
     Parameter parameter;
+    parameter.noun = noun;
     parameter.name = members.string("name");
     parameter.type = readType(members, "type");
     std::int64_t elements = 1;
@@ -231,19 +233,39 @@ private:
       parameter.shape.push_back(readNumber(size, "a size"));
       if (parameter.shape.back() > 0 &&
           elements > kMaxNumber / parameter.shape.back())
-        refuse(size, "the parameter has more than 2^50 elements");
+        refuse(size, "the " + noun + " has more than 2^50 elements");
       elements *= parameter.shape.back();
     }
-    parameter.partial = readAxes(members.list("partial"));
     for (const Json &entry : members.list("cut"))
       parameter.cut.push_back(readCut(entry));
     if (parameter.cut.size() != parameter.shape.size())
       refuse(members.take("cut"), "\"cut\" must have one entry per dimension");
+    return parameter;
+  }
+
+  void readParameter(const Json &value) {
+    Members members(value, "a parameter");
+    Parameter parameter = readTensor(members, "parameter");
+    parameter.partial = readAxes(members.list("partial"));
     if (certificate.hasStages())
       parameter.holders =
           readPipeRanks(members.take("held_by"), "\"held_by\"", certificate);
     members.finish();
     certificate.parameters.push_back(std::move(parameter));
+  }
+
+  void readFunction(const Json &value) {
+    Members members(value, "\"function\"");
+    if (certificate.hasStages() || certificate.servers > 0 ||
+        !certificate.parameters.empty())
+      refuse(value, "a function has no stages, servers or trained parameters");
+    certificate.isFunction = true;
+    for (const Json &entry : members.list("results")) {
+      Members fields(entry, "a result");
+      certificate.results.push_back(readTensor(fields, "result"));
+      fields.finish();
+    }
+    members.finish();
   }
 
   DimCut readCut(const Json &value) {
@@ -335,6 +357,8 @@ private:
     result.isServers = members.flag("servers");
     result.arena = members.number("arena");
     result.persistent = members.number("persistent");
+    if (certificate.isFunction)
+      result.saved = members.number("saved");
     if (version > 1)
       readHostArena(members, result);
     for (const Json &entry : members.listOr("shards"))
@@ -464,6 +488,8 @@ private:
       refuse(members.take("count"), "the buffer is too large");
     buffer.bytes.begin = members.number("at");
     buffer.bytes.end = buffer.bytes.begin + buffer.count * widthOf(buffer.type);
+    buffer.isCallersGradient =
+        certificate.isFunction && !members.stringOr("gradient_of", "").empty();
     buffer.neutral = readReduction(members.optional("neutral"));
     if (const Json *number = members.optional("number"))
       buffer.number = require(*number, Json::Kind::number, "\"number\"").number;

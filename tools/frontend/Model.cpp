@@ -112,7 +112,8 @@ static Model readFile(MLIRContext &context, StringRef path,
     model.module = importUnderPins(context, path, options, model.report);
     if (model.module && failed(checkImport(model, file, options)))
       model.module = nullptr;
-    if (model.module && failed(chooseDefaultLoss(model, options)))
+    if (model.module && !options.pipeline.function.isWanted &&
+        failed(chooseDefaultLoss(model, options)))
       model.withoutLoss = std::move(model.module);
     if (!model.module)
       return model;

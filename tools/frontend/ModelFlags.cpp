@@ -234,6 +234,7 @@ void bindModelOptions(CommandLine &line, ModelOptions &options,
   PipelineOptions &pipeline = options.pipeline;
   bindImportOptions(line, options, lists);
   bindTrainOptions(line, pipeline);
+  bindFunctionOptions(line, pipeline);
   shareWithImporter(line, options);
   plan::bindPlanOptions(line, pipeline);
 

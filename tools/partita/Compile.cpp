@@ -213,10 +213,11 @@ int Compilation::run(const frontend::Model &model, FurtherShapes &further) {
                         "parameters with {5} elements\n",
                         input, model.report.nodes, model.report.represented,
                         model.report.folded, count, elements);
+    bool trains = !options.pipeline.function.isWanted;
     if (!advance(Phase::import) ||
-        (last == Phase::source && !checkInputsHaveBatch(module)))
+        (trains && last == Phase::source && !checkInputsHaveBatch(module)))
       return kFailure;
-    if (last >= Phase::train && !hasWeights(module))
+    if (trains && last >= Phase::train && !hasWeights(module))
       return refuse(input +
                     " has nothing to train: " + adviseOnWeights(model.report));
   }
@@ -380,11 +381,16 @@ void Compilation::describeProgram() {
     if (ranks.size() > 1)
       say() << (isRange ? "-" : ", ..., ") << ranks.back();
     say() << formatv(
-        "{0}: arena {1} (peak, all buffers), of it {2} for parameters, "
-        "gradients, optimizer state, inputs\n",
+        "{0}: arena {1} (peak, all buffers), of it {2} for {3}\n",
         classOp.getServers() ? ", servers" : "",
         formatBytes(double(classOp.getArenaBytes().value_or(0))),
-        formatBytes(double(classOp.getPersistentBytes().value_or(0))));
+        formatBytes(double(classOp.getPersistentBytes().value_or(0))),
+        classOp->hasAttr(kSavedBytesAttr)
+            ? "the caller's tensors and " +
+                  formatBytes(
+                      double(spmd::numberOf(classOp, kSavedBytesAttr))) +
+                  " for the saved values of a call"
+            : "parameters, gradients, optimizer state, inputs");
     if (auto host = double(classOp.getHostBytes()); host > 0)
       say() << "offloads  " << formatBytes(host)
             << " of each of these ranks to host memory\n";
@@ -597,6 +603,7 @@ int runCompile(const Words &words) {
   // Stored IR may have its optimizer already, with any learning rate.
   if (std::string note = launch::describeDefaultRate(line.options.pipeline);
       code == kSuccess && writesProgram && !note.empty() &&
+      !line.options.pipeline.function.isWanted &&
       !frontend::isIrFile(line.operands[0]))
     line.say() << "partita: note: " << note << ", here or to the program\n";
   return code;

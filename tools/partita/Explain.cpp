@@ -101,21 +101,15 @@ int ExplainCommand::chooseRanks() {
 
 void ExplainCommand::printHowToTry(const sweep::Explainer &explainer) const {
   const PipelineOptions &pipeline = options.pipeline;
-  // Only a search makes partita plan use all devices by itself.
-  bool needsRanks =
-      pipeline.ranksAreLimit &&
-      (!planner::wantsSearch(pipeline) || pipeline.extraRanks() > 0);
   std::string text =
       "to try a rival, run simulate or compile with the same options";
   if (pipeline.allowsGossip || pipeline.allowsDiloco)
     text += " but --allow,";
   text += " and the flags after 'try'";
   if (explainer.needsPlanFile())
-    text +=
-        "; first write the plan by partita plan, with the same options and " +
-        (needsRanks ? "--ranks " + std::to_string(pipeline.ranks) + " "
-                    : std::string()) +
-        "-o " + sweep::Explainer::kPlanFile;
+    text += "; first write the plan by partita plan, with the same options "
+            "and -o " +
+            std::string(sweep::Explainer::kPlanFile);
   report::Printer out(llvm::outs(), csv);
   out.blankLine();
   printWrapped(out, text);

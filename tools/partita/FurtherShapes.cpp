@@ -108,6 +108,13 @@ bool FurtherShapes::read(const EntryFlags &flags, StringRef path,
   if (flags.requests.empty())
     return true;
   context = leader.getContext();
+  if (options.pipeline.function.isWanted) {
+    emitError(UnknownLoc::get(context))
+        << "--function compiles one shape, but --entry, --eval-entry or a "
+           "list in --dim asks for several; functions share no state, so "
+           "compile one for each";
+    return false;
+  }
   inputs = describeInputs(leader);
   leader->setAttr(
       spmd::kEntryAttr,

@@ -172,6 +172,8 @@ std::string ModelCommand::findConflict() const {
     return "--speeds are those of one machine, but --machine names several";
   if (llvm::Error error = codegen::checkCpuArch(build.cpuArch))
     return llvm::toString(std::move(error));
+  if (std::string error = checkFunctionOptions(pipeline); !error.empty())
+    return error;
   if (std::string error = checkTraining(pipeline); !error.empty())
     return error;
   if (std::string method = pipeline.allowsGossip   ? "gossip"

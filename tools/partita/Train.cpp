@@ -356,9 +356,11 @@ int runTrain(const Words &words) {
   DriverTraining training(line, compiler);
   addRunOptions(line, training);
   line.addConfigOption();
-  // Both know these. They go to the program, so that a cached one stays valid.
+  // Both know the first three. They go to the program, so that a cached one
+  // stays valid. The others make a function, which is no program to run.
   borrowOptions(line, compiler, training.compileFlags,
-                {"--lr", "--seed", "--quiet"});
+                {"--lr", "--seed", "--quiet", "--function", "--gradients",
+                 "--function-mode", "--weights-layout", "--data-layout"});
   borrowProgramOptions(line, training.programFlags,
                        PipelineOptions::kDefaultLr);
   // The run directory gives these their defaults, so few users need them.

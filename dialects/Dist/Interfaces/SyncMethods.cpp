@@ -13,6 +13,7 @@
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 
 using namespace mlir;
@@ -44,6 +45,15 @@ std::optional<SyncWork> SyncDefinition::work(const SyncSizes &sizes) const {
 
 namespace {
 
+/// Refuses for a function the methods that shard the update.
+std::string whyNoUpdateIn(Operation *module) {
+  return nn::compilesToFunction(module)
+             ? "a function has no update to shard; use all_reduce or "
+               "factor_broadcast, and --weights-layout rows to shard the "
+               "weights"
+             : "";
+}
+
 struct AllReduce : SyncDefinition {
   AllReduce()
       : SyncDefinition(SyncMethod::all_reduce,
@@ -63,7 +73,10 @@ struct ParameterServer : SyncDefinition {
   /// If updates must wait for the last gradient, fetching the new values cannot
   /// overlap computation, so the search skips this method.
   bool isSearched(Operation *module) const override {
-    return !needsGradientNorm(module);
+    return !needsGradientNorm(module) && whyIllegalIn(module).empty();
+  }
+  std::string whyIllegalIn(Operation *module) const override {
+    return whyNoUpdateIn(module);
   }
 
   Placements placements(bool hasServers) const override {
@@ -81,6 +94,9 @@ struct Zero : SyncDefinition {
 
   bool isSearched(Operation *) const override { return false; }
   bool shardsReplicas() const override { return true; }
+  std::string whyIllegalIn(Operation *module) const override {
+    return whyNoUpdateIn(module);
+  }
 
   Placements placements(bool) const override {
     auto from = [&](int first) {
@@ -291,8 +307,12 @@ Operation *gradientMatmulOf(Operation *update) {
 }
 
 SyncMethod chooseAsPoseidon(const SyncSite &site) {
+  // Workers that are their own servers send what an all-reduce does.
+  const SyncMethod reducing = nn::compilesToFunction(site.update)
+                                  ? SyncMethod::all_reduce
+                                  : SyncMethod::parameter_server;
   if (!FactorBroadcast().whyIllegal(site).empty())
-    return SyncMethod::parameter_server;
+    return reducing;
   auto matmul = cast<nn::PartitionableOp>(gradientMatmulOf(site.update));
   auto split = matmul->getAttrOfType<SplitAttr>(kSplitAttr);
   GridAttr grid = gridOf(matmul);
@@ -318,7 +338,7 @@ SyncMethod chooseAsPoseidon(const SyncSite &site) {
                           double(groups.numServers(groups.numGroups() - 1));
   return prefersFactors(m, n, samples, groups.numWorkers(), load)
              ? SyncMethod::factor_broadcast
-             : SyncMethod::parameter_server;
+             : reducing;
 }
 
 bool needsGradientNorm(Operation *module) {

@@ -112,6 +112,17 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
     needed.computed = needed.results;
   } else if (auto store = dyn_cast<spmd::StoreDirectionOp>(op)) {
     needed.operands = {store.getLayout()};
+  } else if (auto exit = dyn_cast<func::ReturnOp>(op)) {
+    // A result lies as it is computed, unless a function's caller says how.
+    for (auto [i, layout] : llvm::enumerate(have)) {
+      auto given =
+          exit.getParentOp().getResultAttrOfType<LayoutAttr>(i, kLayoutAttr);
+      if (given && (!layout.getVarying().empty() ||
+                    given.getDims().size() != layout.getDims().size()))
+        return op->emitError() << "cannot reshard result " << i << " from "
+                               << layout << " to " << given;
+      needed.operands.push_back(given ? given : withoutPartial(layout));
+    }
   } else if (!partitionable) {
     StringRef variable;
     if (nn::isUpdate(op))

@@ -24,6 +24,7 @@ partita_add_library(PartitaNN
   Encodings.cpp
   ExpertOps.cpp
   Factors.cpp
+  Function.cpp
   FusedOp.cpp
   FusedRowsOp.cpp
   GatherOps.cpp

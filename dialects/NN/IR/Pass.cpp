@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Pass.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 
 using namespace mlir;
@@ -18,8 +19,9 @@ Pass passOf(Operation *op) {
 }
 
 Pass passOf(Value value) {
-  Operation *producer = value.getDefiningOp();
-  return producer ? passOf(producer) : Pass::forward;
+  if (Operation *producer = value.getDefiningOp())
+    return passOf(producer);
+  return gradientSubjectOf(value) ? Pass::backward : Pass::forward;
 }
 
 void setPass(Operation *op, Pass pass) {
@@ -31,13 +33,28 @@ void setPass(Operation *op, Pass pass) {
     op->setDiscardableAttr(kPassAttr, PassAttr::get(op->getContext(), pass));
 }
 
+/// The gradients of a function's outputs do not exist before its backward call.
+/// So what depends on them is backward, even if a rewrite has left it unmarked.
+static void markUsersOfGivenGradients(Block &block) {
+  SetVector<Value> late;
+  for (BlockArgument argument : block.getArguments())
+    if (gradientSubjectOf(argument))
+      late.insert(argument);
+  for (size_t i = 0; i < late.size(); ++i)
+    for (Operation *user : late[i].getUsers()) {
+      if (isForward(user) && !user->hasTrait<OpTrait::IsTerminator>())
+        setPass(user, Pass::backward);
+      late.insert(user->result_begin(), user->result_end());
+    }
+}
+
 void hoistIntoUsersPass(Block &block) {
-  for (Operation &user : llvm::reverse(block)) {
-    Pass pass = passOf(&user);
-    for (Value operand : user.getOperands())
-      if (passOf(operand) > pass)
-        setPass(operand.getDefiningOp(), pass);
-  }
+  markUsersOfGivenGradients(block);
+  for (Operation &user : llvm::reverse(block))
+    for (OpOperand &use : user.getOpOperands())
+      if (Operation *producer = use.get().getDefiningOp();
+          producer && passOf(producer) > passOfUse(use))
+        setPass(producer, passOfUse(use));
 }
 
 void PassBuilder::notifyOperationInserted(Operation *op, InsertPoint) {

@@ -168,7 +168,11 @@ const Optimizer *findOptimizer(StringRef name) {
   for (const Optimizer &optimizer : optimizers())
     if (optimizer.name == name)
       return &optimizer;
-  return nullptr;
+  // No user chooses this one; see kExportOptimizer in NN/IR/Function.h.
+  static const Optimizer exporter{"export",
+                                  {{kAverage, 0, Hyperparameter::fraction, ""}},
+                                  [](UpdateFormula &f) { f.store(f.w, f.g); }};
+  return name == exporter.name ? &exporter : nullptr;
 }
 
 const Optimizer *optimizerOfKernel(StringRef kernel, DictionaryAttr params) {

@@ -4,6 +4,7 @@ partita_add_passes(PlanApply
   ApplyStages.cpp
   AssignSplits.cpp
   BalanceScores.cpp
+  CallerLayouts.cpp
   ChooseSync.cpp
   Copies.cpp
   DomainLoops.cpp

@@ -42,8 +42,11 @@
 
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/AttentionLoops.h"
+#include "dialects/NN/IR/Function.h"
+#include "dialects/NN/IR/Signature.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/Apply/BalanceScores.h"
+#include "passes/Plan/Apply/CallerLayouts.h"
 #include "passes/Plan/Apply/ExpertSums.h"
 #include "passes/Plan/Apply/FollowState.h"
 #include "passes/Plan/Apply/Passes.h"
@@ -86,10 +89,13 @@ public:
 
   void run() {
     for (BlockArgument argument : function.getArguments())
-      visitArgument(argument);
+      if (!nn::gradientSubjectOf(argument))
+        visitArgument(argument);
     for (Operation &op :
-         llvm::make_early_inc_range(function.front().without_terminator()))
+         llvm::make_early_inc_range(function.front().without_terminator())) {
+      llvm::for_each(op.getOperands(), [&](Value x) { followOutput(x); });
       visit(&op);
+    }
     shardUnusedInputs();
     // Values that are still open become replicated.
     for (Value argument : function.getArguments())
@@ -120,6 +126,23 @@ private:
     Layout layout = Layout::replicated(nn::shapeOf(argument).size());
     layout.dims[*dim].axes.assign(batchAxes.begin(), batchAxes.end());
     fix(argument, toAttr(context, gridAttr, layout));
+  }
+
+  /// If `operand` is the gradient that a function is given for an output, it is
+  /// sharded like that output, as the gradient from a loss would be.
+  void followOutput(Value operand) {
+    StringAttr subject = nn::gradientSubjectOf(operand);
+    if (!subject || !isOpen(operand))
+      return;
+    if (std::optional<unsigned> number = nn::findResult(function, subject))
+      if (LayoutAttr given = layouts.lookup(nn::resultsOf(function)[*number]))
+        fix(operand, withoutVarying(given));
+  }
+
+  LayoutAttr withoutVarying(LayoutAttr given) const {
+    Layout layout = toLayout(gridAttr, given);
+    layout.varying.clear();
+    return toAttr(context, gridAttr, layout);
   }
 
   /// Shards the batch of each unused input like that of the other inputs.
@@ -581,6 +604,7 @@ struct PropagateSplitsPass
     for (func::FuncOp function : functions)
       FunctionSplits(function, grid, shared, batchAxes).run();
     setVariableLayouts(module, shared);
+    plan::imposeCallerLayouts(module, grid);
     module.walk([&](Operation *op) { numSplit += op->hasAttr(kSplitAttr); });
     plan::setSynchronisation(module, grid);
     plan::followLeaderGradients(module, grid);

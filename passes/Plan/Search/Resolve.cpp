@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Resolve.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Plan/Apply/NamedStages.h"
@@ -103,8 +104,40 @@ static bool cutsChooseBatchShards(const SearchOptions &options,
          !stages::namesEveryStage(chosen);
 }
 
+/// Refuses the settings that need the loop or the optimizer's state, which a
+/// function does not have, and keeps the search from choosing them.
+static LogicalResult restrictToFunction(MLIRContext *context,
+                                        SearchOptions &options) {
+  const plan::Plan given = options.merged();
+  for (auto [flag, isGiven] :
+       {std::pair("--zero", given.zero > 0),
+        std::pair("--zero-group", given.zeroGroup > 0),
+        std::pair("--state-shares", !given.stateShares.empty()),
+        std::pair("--micro-batch", !given.microBatch.empty()),
+        std::pair("--pipeline or --stage", given.pipeline.hasStages()),
+        std::pair("--servers", given.servers > 0),
+        std::pair("--offload", given.offloads()),
+        std::pair("--sync gossip or diloco", given.changesAlgorithm()),
+        std::pair("--allow", options.allowsGossip || options.allowsDiloco)})
+    if (isGiven)
+      return emitError(UnknownLoc::get(context))
+             << flag
+             << " cannot be combined with --function, which has no training "
+                "loop and no optimizer state; leave it out"
+             << (given.zero > 0
+                     ? ", and shard the weights by --weights-layout rows"
+                     : "");
+  options.zero = 0;
+  options.pipeline.stages = 1;
+  options.offload = {"off"};
+  return success();
+}
+
 FailureOr<Resolution> resolvePlan(ModuleOp trained, SearchOptions options,
                                   const Lowering &lowering) {
+  if (nn::compilesToFunction(trained) &&
+      failed(restrictToFunction(trained.getContext(), options)))
+    return failure();
   if (options.decisions && options.decisions->isComplete)
     return Resolution{*options.decisions};
   if (!options.machine)

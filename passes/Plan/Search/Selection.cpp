@@ -7,6 +7,7 @@
 
 #include "passes/Plan/Search/Selection.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/NN/IR/Function.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Plan/Apply/NormGroups.h"
 #include "passes/Plan/Request/Pins.h"
@@ -140,7 +141,9 @@ LogicalResult Selection::prepare(const plan::Plan &given,
                                                *found.machine, accumulation()));
   };
   problem.keepsBatchShards = ranks > 1 && dependsOnBatchShards();
-  problem.ordersDevices = !countsRanks(problem, *found.graph);
+  // The caller of a function has put its tensors on the ranks' devices.
+  problem.ordersDevices =
+      !countsRanks(problem, *found.graph) && !nn::compilesToFunction(trained);
   table.emplace(trained, options, lowering, *found.machine,
                 found.graph->numOperations);
   return success();

@@ -48,6 +48,11 @@ struct Function {
   std::vector<std::int64_t> savedBytes;
 };
 
+inline void addTensor(Function &function, FunctionTensor::Kind kind,
+                      Tensor tensor) {
+  function.tensors.push_back({kind, std::move(tensor)});
+}
+
 /// The base of an emitted function: one object per rank. Both passes end with
 /// the comm stream joined into the compute stream.
 class RankPasses : public RankProgram {

@@ -70,7 +70,7 @@ def main():
     ]
     advice = " ".join(text.split())
     if written := re.search(
-        r"same options and ((--ranks \d+ )?-o plan.json)", advice
+        r"same options and (-o plan.json)", advice
     ):
         partita("plan", *options, *written[1].split())
     if "but --allow" in advice:

@@ -38,4 +38,4 @@ partita_add_unit_test(RuntimeTest
 
 partita_add_unit_test(RedistributionTest train/RedistributionTest.cpp RUNTIME
   LINK PartitaRedistribution PartitaKernelsCpu PartitaCommThreads
-    PartitaDeviceCpu)
+    PartitaDeviceCpu PartitaRuntimeTrain)

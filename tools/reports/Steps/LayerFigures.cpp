@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/reports/Steps/LayerFigures.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "tools/reports/Steps/RankProgram.h"
 #include "llvm/ADT/StringSet.h"
@@ -253,6 +254,7 @@ StepByLayers divideByLayers(std::vector<PlannedLayer> layers,
                             const cost::MemoryCurve &memory) {
   StepByLayers made;
   made.stepSeconds = simulation.stepSeconds;
+  made.isFunction = nn::compilesToFunction(scheduled);
   std::vector<size_t> leaders = cost::leadingClassesOf(classes);
   std::vector<RankProgram> programs;
   programs.reserve(leaders.size());

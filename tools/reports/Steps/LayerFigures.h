@@ -67,6 +67,8 @@ struct StepByLayers {
   double stepSeconds = 0;
   /// The part of all `exposed` seconds that is for host memory.
   double hostWaits = 0;
+  /// True if the step ends in its outputs, and has no loss.
+  bool isFunction = false;
 
   /// A rank of a pipeline has only some layers, so there they have no memory.
   bool hasMemory() const { return ranks.size() == 1; }

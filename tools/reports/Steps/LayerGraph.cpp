@@ -114,7 +114,7 @@ private:
       open.push_back(int(graph.groups.size()) - 1);
     }
     nodeOf[end] = graph.nodes.size();
-    graph.nodes.push_back({{"loss"}});
+    graph.nodes.push_back({{step.isFunction ? "outputs" : "loss"}});
   }
 
   /// The joins behind a main layer fold as it does.
