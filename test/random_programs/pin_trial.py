@@ -33,12 +33,17 @@ class PinTrial(Trial):
         self.partita("compile", *pins, "--emit", what, "-o", what)
         return (self.folder / what).read_text()
 
+    def schedule(self, *pins):
+        """Returns the scheduled IR without the record of the command's flags."""
+        text = self.emit("schedule", *pins)
+        return re.sub(r'partita\.request = \{("[^"]*"|[^"}])*\}', "", text)
+
     def give_back(self, layers):
         """A split that a layer has anyway must change nothing."""
-        plain = self.emit("schedule")
+        plain = self.schedule()
         for row in layers:
             pin = f"{row['layer']}={row['split']}"
-            if self.emit("schedule", "--split", pin) != plain:
+            if self.schedule("--split", pin) != plain:
                 raise Verdict("WRONG", f"another schedule: --split {pin}")
 
     def pin_another(self, layer, dice):
