@@ -35,9 +35,9 @@ def PrepareAccumulation : Pass<"partita-prepare-accumulation",
         %w = nn.read @w : tensor<f32>
         %count = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4xf32>
         %loss = nn.div %w, %count : tensor<f32>, tensor<f32>
-        %terms = nn.div %x, %count : tensor<4xf32>, tensor<f32>
-        %g = nn.reduce sum %terms {axes = array<i64: 0>} : tensor<4xf32>
-        nn.sgd @w, %g : tensor<f32>
+        %terms = nn.div %x, %count {nn.pass = #nn.pass<backward>} : tensor<4xf32>, tensor<f32>
+        %g = nn.reduce sum %terms {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<4xf32>
+        nn.sgd @w, %g {nn.pass = #nn.pass<update>} : tensor<f32>
         return %loss : tensor<f32>
       }
     }

@@ -57,7 +57,7 @@ def VerifyTrain : Pass<"partita-verify-train", "::mlir::ModuleOp"> {
     ```mlir
     nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
     func.func @step(%x: tensor<3xf32>) -> tensor<f32> {
-      nn.sgd @w, %x : tensor<3xf32>
+      nn.sgd @w, %x {nn.pass = #nn.pass<update>} : tensor<3xf32>
       %l = nn.reduce sum %x {axes = array<i64: 0>} : tensor<3xf32>
       return %l : tensor<f32>
     }
