@@ -259,9 +259,15 @@ class Library:
         return identifier.raw
 
 
+def new_path_beside(other: str | Path) -> Path:
+    """A process loads a path only once, so each library gets a new one."""
+    folder = tempfile.mkdtemp(prefix="library-", dir=Path(other).parent)
+    return Path(folder, "model.so")
+
+
 def load_copy(path: str | Path) -> Library:
     """Loads a library that `partita compile` has built, under a new path."""
-    copy = Path(tempfile.mkdtemp(prefix="library-", dir=Path(path).parent), "model.so")
+    copy = new_path_beside(path)
     shutil.copy(path, copy)
     shutil.copytree(f"{path}.src", f"{copy}.src", symlinks=True)
     return Library(copy)
@@ -269,8 +275,7 @@ def load_copy(path: str | Path) -> Library:
 
 def build_library(folder: str | Path, target: str) -> Library:
     """Builds an emitted folder quickly, for "cpu" or for emulated "cuda"."""
-    # A process loads a path only once, so each library gets a new one.
-    path = Path(tempfile.mkdtemp(prefix="library-", dir=Path(folder).parent), "model.so")
+    path = new_path_beside(folder)
     shutil.copytree(folder, f"{path}.src", symlinks=True)
     toolchain_for(target, kind="Library").build(f"{path}.src", str(path))
     return Library(path)

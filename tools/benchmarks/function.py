@@ -84,20 +84,15 @@ class Pair:
         flags = job.compile_flags()
         batch, loss = flags[:2], flags[2:4]
         command = [arguments.build / "bin/partita", "compile", model, *batch]
-        command += [
-            "--ranks",
-            ranks,
-            "--search",
-            "off",
-            "--overlap-steps",
-            "off",
-        ]
+        command += ["--ranks", ranks, "--search", "off"]
+        command += ["--overlap-steps", "off"]
         library = self.folder / "libmodel.so"
         output_of(*command, *loss, "--lr", 1e-6, "-o", self.folder / "train")
         output_of(*command, "--function", "-o", library)
         output_of(
             *("cc", "-O2", ROOT / "examples/function.c", library),
-            *(f"-I{ROOT}/runtime/include", "-o", self.folder / "call"),
+            *(f"-I{ROOT}/runtime/include", "-Wl,-rpath,$ORIGIN"),
+            *("-o", self.folder / "call"),
         )
 
     def time_function(self) -> float:
@@ -119,33 +114,33 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=count, default=3)
 
 
-def measure(name: str, ranks: int, arguments: argparse.Namespace) -> list[str]:
+def measure(
+    name: str, ranks: int, arguments: argparse.Namespace
+) -> dict[str, str]:
     pair = Pair(name, ranks, arguments)
     rounds = [
         (pair.time_function(), pair.time_training())
         for _ in range(arguments.rounds)
     ]
+    function, training = map(statistics.median, zip(*rounds, strict=True))
     ratios = [own / other for own, other in rounds]
-    return [
-        name,
-        str(ranks),
-        *(
-            milliseconds(statistics.median(x))
-            for x in zip(*rounds, strict=True)
-        ),
-        f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
-    ]
+    spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
+    return {
+        "model": name,
+        "ranks": str(ranks),
+        "function, ms": milliseconds(function),
+        "training's passes, ms": milliseconds(training),
+        "ratio": f"{statistics.median(ratios):.2f} ({spread})",
+    }
 
 
 def run(arguments: argparse.Namespace) -> None:
-    rows = [
-        ["model", "ranks", "function, ms", "training's passes, ms", "ratio"]
-    ]
     try:
-        for name in arguments.models:
-            rows += [
-                measure(name, ranks, arguments) for ranks in arguments.ranks
-            ]
+        rows = [
+            measure(name, ranks, arguments)
+            for name in arguments.models
+            for ranks in arguments.ranks
+        ]
     except Failure as error:
         sys.exit(f"bench: error: {error}")
     cpus = Path("/proc/cpuinfo").read_text()

@@ -69,9 +69,7 @@ def main():
         r for r in others if r["compute ms"] or "does not" in r[""]
     ]
     advice = " ".join(text.split())
-    if written := re.search(
-        r"same options and (-o plan.json)", advice
-    ):
+    if written := re.search(r"same options and (-o plan.json)", advice):
         partita("plan", *options, *written[1].split())
     if "but --allow" in advice:
         del options[options.index("--allow") : options.index("--allow") + 2]
