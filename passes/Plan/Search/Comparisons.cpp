@@ -139,6 +139,10 @@ void addBaselines(Queue &queue, PlanResult &result) {
 
 /// True if all layers shard the samples alone, whatever the sync methods are.
 static bool splitsOnlySamples(const Candidate &plan) {
+  // A layout leaves each layer one split, which `dataParallel` then returns.
+  if (const auto &layout = plan.grid->shape().layout;
+      layout && !layout->isDataParallel())
+    return false;
   search::Choice plain = plan.grid->dataParallel();
   return plan.stages.empty() && plan.choice.size() == plain.size() &&
          std::equal(plain.begin(),
