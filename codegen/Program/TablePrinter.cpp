@@ -561,7 +561,7 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
      << "  p.name = " << stringLiteral(name) << ";\n"
      << "  p.target = " << stringLiteral(target) << ";\n";
   std::vector<std::string> axes;
-  for (auto [i, axis, size] :
+  for (const auto &[i, axis, size] :
        llvm::enumerate(schedule.grid.getAxes(), schedule.grid.getSizes())) {
     std::string on;
     if (schedule.grid.isRagged() && !schedule.grid.getOn()[i].empty())

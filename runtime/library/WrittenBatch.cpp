@@ -228,8 +228,8 @@ double WrittenBatch::weighLabels() const {
     const std::vector<std::byte> tile = copyOf(input, tileInBatch(input, batch),
                                                stepBatches.firstSample(batch));
     const auto *values = reinterpret_cast<const std::int64_t *>(tile.data());
-    weight += weightOfLabels(
-        program, {values, values + tile.size() / sizeof(std::int64_t)});
+    const std::size_t count = tile.size() / sizeof(std::int64_t);
+    weight += weightOfLabels(program, {values, values + count});
   }
   return weight;
 }

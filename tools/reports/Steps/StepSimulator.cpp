@@ -112,7 +112,7 @@ std::string machineKey(const cost::Machine &machine) {
 std::string describeGrid(ModuleOp module) {
   std::string text;
   if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
-    for (auto [i, axis, size] :
+    for (const auto &[i, axis, size] :
          llvm::enumerate(grid.getAxes(), grid.getSizes())) {
       text += (text.empty() ? "" : ", ") + axis.getValue().str() + " = " +
               std::to_string(size);
