@@ -69,7 +69,7 @@ ExplainCommand::ExplainCommand()
     : ModelCommand(
           "explain", "MODEL.onnx --layer NAME [--machine FILE] [options]",
           "Says why a layer has its split and its sync method in the plan that "
-          "partita simulate takes from the same options. Simulates that plan "
+          "partita plan takes from the same options. Simulates that plan "
           "and the closest alternatives, in which only this layer differs, and "
           "shows the computation, collectives and memory of each.") {
   addModelOptions();
@@ -102,7 +102,7 @@ int ExplainCommand::chooseRanks() {
 void ExplainCommand::printHowToTry(const sweep::Explainer &explainer) const {
   const PipelineOptions &pipeline = options.pipeline;
   std::string text =
-      "to try a rival, run simulate or compile with the same options";
+      "to try a rival, run plan or compile with the same options";
   if (pipeline.allowsGossip || pipeline.allowsDiloco)
     text += " but --allow,";
   text += " and the flags after 'try'";

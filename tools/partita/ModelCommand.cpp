@@ -160,7 +160,7 @@ std::string ModelCommand::check() const {
   if (conflict.empty() || inheritedFlags.empty())
     return conflict;
   return conflict + "; the IR's '" + kRequestAttr.str() + "' adds " +
-         llvm::join(inheritedFlags, " ");
+         llvm::join(inheritedFlags, " ") + ", which you can delete there";
 }
 
 std::string ModelCommand::findConflict() const {

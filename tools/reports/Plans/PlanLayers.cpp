@@ -88,9 +88,9 @@ std::string reasonOf(const LayerEstimate &layer, double step) {
   bool sendsFactors = method && !dist::definitionOf(*method).reducesGradient();
   bool isSent = layer.gradientBytes > 0;
   std::string gradient = "a gradient of " + formatBytes(layer.gradientBytes);
-  auto sends = [&](const char *what) -> std::string {
+  auto sends = [&]() -> std::string {
     return layer.sentBytes > 0
-               ? ", sends " + formatBytes(layer.sentBytes) + " of " + what
+               ? ", sends " + formatBytes(layer.sentBytes) + " of activations"
                : "";
   };
   if (sendsFactors)
@@ -103,10 +103,10 @@ std::string reasonOf(const LayerEstimate &layer, double step) {
                                  formatBytes(layer.weightBytes) + " per rank" +
                                  (isSent ? "" : ", no gradient sync")
                            : "tensor parallel") +
-                      sends("activations"));
+                      sends());
   if (has("domain"))
     reasons.push_back(
-        "spatially sharded" + sends("halos") +
+        "spatially sharded" + sends() +
         (has("batch") ? "" : ", and can use more ranks than samples"));
   // The alternatives were estimated for the exact plan.
   if (layer.sync == "gossip" || layer.sync == "diloco") {
@@ -131,8 +131,8 @@ std::string reasonOf(const LayerEstimate &layer, double step) {
   if (reasons.empty())
     return "";
   if (!layer.other.empty() && layer.loss > 0)
-    reasons.push_back(formatv("next best {0}, {1:F3} ms slower", layer.other,
-                              1e3 * layer.loss));
+    reasons.push_back(formatv("next best {0}, estimated {1:F3} ms slower",
+                              layer.other, 1e3 * layer.loss));
   else if (!layer.other.empty() && layer.loss > -1e-3 * step)
     reasons.push_back(layer.other + " would be as fast");
   return llvm::join(reasons, "; ");
