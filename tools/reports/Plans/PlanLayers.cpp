@@ -128,6 +128,8 @@ std::string reasonOf(const LayerEstimate &layer, double step) {
   else if (reasons.empty() && !layer.other.empty())
     reasons.emplace_back(llvm::all_equal(layer.roles) && has("-") ? "replicated"
                                                                   : "sharded");
+  else if (reasons.empty() && !layer.sync.empty())
+    reasons.emplace_back("follows its operands: shares its parameter");
   if (reasons.empty())
     return "";
   if (!layer.other.empty() && layer.loss > 0)
