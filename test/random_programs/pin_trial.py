@@ -36,7 +36,7 @@ class PinTrial(Trial):
     def schedule(self, *pins):
         """Returns the scheduled IR without the record of the command's flags."""
         text = self.emit("schedule", *pins)
-        return re.sub(r'partita\.request = \{("[^"]*"|[^"}])*\}', "", text)
+        return re.sub(r"partita\.request = .*?, (?=partita\.)", "", text)
 
     def give_back(self, layers):
         """A split that a layer has anyway must change nothing."""

@@ -68,7 +68,9 @@ def run(words, code=0, **options):
 
 
 def planned(words, **options):
-    return run(f"compile --emit plan {words}", **options)
+    """Returns the planned IR without its record of the flags as given."""
+    text = run(f"compile --emit plan {words}", **options)
+    return re.sub(r"partita\.request = .*?, (?=partita\.)", "", text)
 
 
 def config(content, name="in/run.yaml"):
