@@ -29,7 +29,7 @@ module attributes {dist.grid = #dist.grid<data = 2>, partita.function = {weights
   func.func @step(%x: tensor<2x2xf32>, %dy: tensor<2x2xf32> {partita.gradient_of = "y"})
       -> (tensor<2x2xf32> {nn.name = "y"}, tensor<2x2xf32> {partita.gradient_of = "x"}) {
     %w = nn.read @w : tensor<2x2xf32>
-    %t = nn.transpose %w {perm = array<i64: 1, 0>} : tensor<2x2xf32>
+    %t = nn.transpose %w {permutation = array<i64: 1, 0>} : tensor<2x2xf32>
     %y = nn.mul %x, %t : tensor<2x2xf32>, tensor<2x2xf32>
     %dx = nn.mul %dy, %t {nn.pass = #nn.pass<backward>} : tensor<2x2xf32>, tensor<2x2xf32>
     return %y, %dx : tensor<2x2xf32>, tensor<2x2xf32>
