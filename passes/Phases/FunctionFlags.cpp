@@ -53,15 +53,15 @@ void bindFunctionOptions(CommandLine &line, PipelineOptions &options) {
 
   line.heading("Function", {"function", /*identifiesRun=*/true});
   line.toggle("--function",
-              "compile the model to a forward and a backward call, without "
+              "compile the model to a forward and a backward pass, without "
               "loss, optimizer or state, for your own code to drive",
               function.isWanted);
   noteWhenGiven(
       line.option(
               "--gradients", "LIST",
-              "whose gradients the backward call returns: weights "
+              "whose gradients the backward pass returns: weights "
               "(default), the names of inputs, or both, as in "
-              "weights,image; none leaves only the forward call",
+              "weights,image; none leaves only the forward pass",
               [&](StringRef given) { return setGradients(given, function); })
           .commaSeparated(),
       function.ownFlag);
