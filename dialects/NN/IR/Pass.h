@@ -54,10 +54,6 @@ private:
   void notifyOperationInserted(mlir::Operation *op, InsertPoint) override;
 };
 
-/// Marks the training functions of IR that was written without marks: what
-/// follows the loss is backward, or update.
-void upgradePasses(mlir::ModuleOp module);
-
 } // namespace partita::nn
 
 #endif // PARTITA_DIALECTS_NN_IR_PASS_H

@@ -56,7 +56,6 @@ constexpr auto kPartialOverAttr =
     SPMDDialect::PartialOverAttrHelper::getNameStr();
 constexpr auto kStripsAttr = SPMDDialect::StripsAttrHelper::getNameStr();
 constexpr auto kWindowsAttr = SPMDDialect::WindowsAttrHelper::getNameStr();
-constexpr auto kTripsAttr = SPMDDialect::TripsAttrHelper::getNameStr();
 
 /// Returns the name of the 16-bit copy of a parameter, or "" if it has none.
 inline llvm::StringRef copyNameOf(mlir::Operation *parameter) {

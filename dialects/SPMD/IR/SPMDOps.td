@@ -61,9 +61,7 @@ def SPMD_Dialect : DialectWith<"spmd", [
       "has these `pads`, and tensors of the sizes `image` and `windows`, in "
       "which the rank's own elements are the boxes `own_image` and "
       "`own_windows`. All lists cover the spatial dimensions, and a box has "
-      "its begins, then its ends.">,
-  Discardable<"trips", IntegerKind, "function",
-      "In stored IR without a schedule, how often `@accumulate` runs.">
+      "its begins, then its ends.">
 ]> {
   let cppNamespace = "::partita::spmd";
   let summary = "the program of one rank";

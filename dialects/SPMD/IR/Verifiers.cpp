@@ -97,14 +97,7 @@ LogicalResult SPMDDialect::verifyOperationAttribute(Operation *op,
     return op->emitError() << "'" << kPhaseAttr
                            << "' must be a #spmd.phase on a function; found "
                            << attribute.getValue();
-  if (attribute.getName() != kTripsAttr)
-    return verifyKind(op, attribute);
-  auto trips = dyn_cast<IntegerAttr>(attribute.getValue());
-  if (trips && trips.getType().isSignlessInteger(64) && trips.getInt() >= 0)
-    return success();
-  return op->emitError() << "'" << kTripsAttr
-                         << "' must be an i64 that is not negative; found "
-                         << attribute.getValue();
+  return verifyKind(op, attribute);
 }
 
 LogicalResult ReshardAttr::verify(function_ref<InFlightDiagnostic()> emitError,

@@ -445,8 +445,3 @@ func.func @communicate_c6_no_parts() {
 
 // expected-error @+1 {{'spmd.phase' must be a #spmd.phase on a function; found 3}}
 func.func private @phase() attributes {spmd.phase = 3}
-
-// -----
-
-// expected-error @+1 {{'spmd.trips' must be an i64 that is not negative; found -1}}
-func.func private @trips() attributes {spmd.trips = -1}
