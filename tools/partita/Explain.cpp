@@ -85,9 +85,6 @@ ExplainCommand::ExplainCommand()
 
 /// Fills the machine with ranks as partita simulate does.
 int ExplainCommand::chooseRanks() {
-  if (machines.empty() && frontend::isIrFile(operands[0]) &&
-      !readModel(context, operands[0], options).module)
-    return kFailure;
   if (!matchProfiles(context))
     return kFailure;
   if (!options.pipeline.machine)

@@ -81,8 +81,7 @@ SimulateCommand::SimulateCommand()
        Path::outputFile);
   text("--html", "FILE",
        "write an HTML report: graph, layers, timeline, memory over time, and "
-       "charts "
-       "of sweeps",
+       "charts of sweeps",
        html, Path::outputFile)
       .common("write an HTML report");
   std::string keys = "sweeps (--sweep):\n";
@@ -176,12 +175,9 @@ int runSimulate(const Words &words) {
   line.noteAttention();
   const std::string &path = line.operands.front();
   frontend::Context context;
-  if (line.machines.empty() && frontend::isIrFile(path)) {
-    if (!readModel(context, path, line.options).module)
-      return kFailure;
-    if (line.options.pipeline.machine)
-      line.machines = {*line.options.pipeline.machine};
-  }
+  // Stored IR has brought its own machine.
+  if (line.machines.empty() && line.options.pipeline.machine)
+    line.machines = {*line.options.pipeline.machine};
   if (!line.matchProfiles(context))
     return kFailure;
   if (std::string error = line.enumerate(); !error.empty())

@@ -87,9 +87,9 @@ static StoredRequest evidentFlagsOf(ModuleOp module) {
 
 /// Reports each given flag that comes too late for `module`.
 static bool checkGivenFlags(const ModelCommand &command, ModuleOp module,
+                            const StoredRequest &given,
                             const StoredRequest &stored,
                             const std::string &path) {
-  const StoredRequest given = givenRequest(command);
   StoredRequest known = evidentFlagsOf(module);
   // IR that was written by hand does not say what it was scheduled for.
   if (!module->hasAttr(kRequestAttr) && given.flags.contains("--target"))
@@ -153,13 +153,13 @@ bool adoptRequest(ModelCommand &command, const std::string &path) {
   llvm::Expected<StoredRequest> stored = StoredRequest::of(*model.module);
   if (!stored)
     return refuse(toString(stored.takeError()));
-  if (!checkGivenFlags(command, *model.module, *stored, path))
+  const StoredRequest given = givenRequest(command);
+  if (!checkGivenFlags(command, *model.module, given, *stored, path))
     return false;
 
   // Some commands do not declare the target, which still matters to them.
   ModelCommand target("", "", "");
   target.addTargetOptions();
-  const StoredRequest given = givenRequest(command);
   const Phase done = phaseOf(*model.module);
   for (const std::string &flag : llvm::make_first_range(stored->flags)) {
     const CommandLine::Option *option = command.find(flag);
