@@ -17,6 +17,7 @@
 #include "codegen/Program/FolderTexts.h"
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/StageTables.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/SPMD/IR/Entries.h"
 #include "runtime/io/OutputFile.h"
 #include "llvm/ADT/SmallString.h"
@@ -236,7 +237,7 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
       return success();
     };
   };
-  std::string build = cmakeFile(name, options, module->hasAttr(kFunctionAttr));
+  std::string build = cmakeFile(name, options, nn::compilesToFunction(module));
   WeightLinks links;
   if (failed(files.create()) ||
       failed(files.write(printer->fileName(), content(source))) ||

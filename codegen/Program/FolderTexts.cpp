@@ -8,8 +8,8 @@
 
 #include "codegen/Program/FolderTexts.h"
 #include "codegen/Emit/Text.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/Partita/PartitaDialect.h"
 
 namespace partita::codegen {
 
@@ -40,7 +40,7 @@ static std::string headerText(const Schedule &schedule, llvm::StringRef name,
 
 std::vector<std::pair<std::string, std::string>>
 folderTexts(const Schedule &schedule, llvm::StringRef name) {
-  const bool isFunction = schedule.module->hasAttr(kFunctionAttr);
+  const bool isFunction = nn::compilesToFunction(schedule.module);
   std::vector<std::pair<std::string, std::string>> texts = {
       {"train.h", headerText(schedule, name, isFunction)},
       {kExportsFile, "{\n  global: partita_*;\n  local: *;\n};\n"}};

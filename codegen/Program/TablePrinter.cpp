@@ -545,9 +545,6 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
   if (failed(rows))
     return failure();
   ModuleOp module = schedule.module;
-  auto text = [&](StringRef attribute, StringRef fallback) {
-    return textOf(module, attribute, fallback);
-  };
   bool isFunction = nn::compilesToFunction(module);
   std::optional<int64_t> batch = nn::globalBatchOf(module);
   if (!batch && !isFunction)
@@ -601,16 +598,17 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
   auto hostBytesOf = [](spmd::ClassOp op) { return op.getHostBytes(); };
   if (llvm::any_of(schedule.classes, hostBytesOf))
     printBytes("p.hostArenaBytes", hostBytesOf);
-  if (StringRef hash = text(kModelHashAttr, ""); !hash.empty())
+  if (StringRef hash = textOf(module, kModelHashAttr); !hash.empty())
     os << "  p.modelHash = " << stringLiteral(hash) << ";\n";
-  if (StringRef hash = text(kScheduleHashAttr, ""); !hash.empty())
+  if (StringRef hash = textOf(module, kScheduleHashAttr); !hash.empty())
     os << "  p.scheduleHash = " << stringLiteral(hash) << ";\n";
   os << "  p.semantics = "
-     << stringLiteral(text(kSemanticsAttr, "exact up to reduction order"))
+     << stringLiteral(
+            textOf(module, kSemanticsAttr, "exact up to reduction order"))
      << ";\n";
   if (!isFunction)
-    os << "  p.hyper.optimizer = " << stringLiteral(text(kOptimizerAttr, "sgd"))
-       << ";\n";
+    os << "  p.hyper.optimizer = "
+       << stringLiteral(textOf(module, kOptimizerAttr, "sgd")) << ";\n";
   if (auto lr = module->getAttrOfType<FloatAttr>(kLrAttr))
     os << "  p.hyper.lr = " << doubleLiteral(lr.getValueAsDouble()) << ";\n";
 

@@ -14,13 +14,6 @@
 
 namespace partita::library {
 
-static std::optional<std::int64_t> hostBytesOf(const Program &program,
-                                               int rank) {
-  if (program.hostArenaBytes.empty())
-    return std::nullopt;
-  return program.hostArenaBytes[program.classOfRank[rank]];
-}
-
 LibraryRank::LibraryRank(const Model &model, Seat &seat,
                          const PartitaOptions &options, Failure &failure)
     : RankDevice(
@@ -29,7 +22,7 @@ LibraryRank::LibraryRank(const Model &model, Seat &seat,
           model.isFunction
               ? 0
               : model.program.arenaBytes[model.program.classOfRank[seat.rank]],
-          hostBytesOf(model.program, seat.rank)),
+          hostBytesOf(Entries(model.program), seat.rank)),
       model(model), program(model.program), index(seat.rank), share(seat.share),
       hasSiblings(options.connection == PARTITA_THREADS && program.ranks() > 1),
       backend(target::backend(options.through_host)), failure(failure),

@@ -9,6 +9,7 @@
 #ifndef PARTITA_RUNTIME_STEP_RANKDEVICE_H
 #define PARTITA_RUNTIME_STEP_RANKDEVICE_H
 
+#include "base/Entries.h"
 #include "base/HostShare.h"
 #include "device/stream/HostArena.h"
 #include "partita/program.h"
@@ -23,6 +24,15 @@ inline bool overlapsByDefault(const Program &program, int ranksOnMachine,
   // Without that thread, a stage's messages would leave only when it waits.
   return ranksOnMachine != program.ranks() ||
          ranksOnMachine * threads < usableCores() || !program.placement.empty();
+}
+
+/// Returns the size of a rank's host arena, or nothing if no entry offloads.
+inline std::optional<std::int64_t> hostBytesOf(const Entries &entries,
+                                               int rank) {
+  for (std::size_t entry = 0; entry < entries.size(); ++entry)
+    if (!entries[entry].hostArenaBytes.empty())
+      return entries.bytesOf(&Program::hostArenaBytes, rank);
+  return std::nullopt;
 }
 
 struct RankDevice {

@@ -20,6 +20,7 @@
 #include "codegen/Program/SourcePrinter.h"
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/Entries.h"
 #include "dialects/SPMD/IR/StepOrder.h"
@@ -460,7 +461,7 @@ FailureOr<std::string> Compilation::prove() {
 }
 
 int Compilation::writeProgram() {
-  build.isLibrary |= module->hasAttr(kFunctionAttr);
+  build.isLibrary |= nn::compilesToFunction(module);
   if (build.isLibrary && dist::GossipAttr::of(module))
     return refuse(
         "--emit library serves exact plans, and the replicas of gossip and "

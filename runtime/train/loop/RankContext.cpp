@@ -30,14 +30,6 @@ static std::unique_ptr<SyncMethod> makeSyncMethod(const Job &job, Rank &rank,
                                       makeLockstepVote(rank, world));
 }
 
-static std::optional<std::int64_t> hostBytesOf(const Entries &entries,
-                                               int rank) {
-  for (std::size_t entry = 0; entry < entries.size(); ++entry)
-    if (!entries[entry].hostArenaBytes.empty())
-      return entries.bytesOf(&Program::hostArenaBytes, rank);
-  return std::nullopt;
-}
-
 RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
     : RankDevice(job.backend.makeDevice(world.rank,
                                         {localRank, job.threads, job.overlaps},
