@@ -74,7 +74,7 @@ constexpr llvm::StringLiteral choicesOf(FunctionMode) {
   return "auto|training|evaluation";
 }
 
-/// What --function and its options ask for.
+/// The values of --function and of the options that need it.
 struct FunctionOptions {
   bool isWanted = false;
   /// These say whose gradients the backward call returns.

@@ -52,7 +52,7 @@ private:
   std::optional<GradientGuard> guard;
   std::optional<Snapshot> snapshot;
   std::optional<WeightAverage> average;
-  /// What the last step has left on rank 0.
+  /// The scalar results of the last step, which rank 0 sends to all ranks.
   struct Figures {
     float loss = 0, gradientNorm = 0, lossScale = 0, unscale = 1;
   } figures;

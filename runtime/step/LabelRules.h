@@ -15,7 +15,7 @@
 
 namespace partita {
 
-/// What kernels see in place of an ignored label.
+/// Kernels get this value in place of an ignored label.
 inline constexpr std::int64_t kIgnoredLabel = -1;
 
 /// The input or file that is 0 at the padding of a causal language model.

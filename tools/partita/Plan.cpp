@@ -178,8 +178,7 @@ int runPlan(const Words &words) {
       .common("write the plan file, for --plan");
   line.text("--html", "FILE",
             "write an HTML report: graph, decisions, timeline, memory over "
-            "time, and "
-            "charts of --what-if",
+            "time, and charts of --what-if",
             html, CommandLine::Path::outputFile)
       .common("write an HTML report");
   line.option(

@@ -153,8 +153,7 @@ void addRunOptions(Command &line, launch::Training &training) {
       .common("the trained model (default: in the run directory)");
   line.text("--html", "FILE",
             "the report with the run's curves, and with --trace its timeline "
-            "(default: report.html in the run "
-            "directory)",
+            "(default: report.html in the run directory)",
             training.report, Path::outputFile);
   line.text(
       "--cache-dir", "DIR",

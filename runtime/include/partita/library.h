@@ -96,7 +96,7 @@ typedef struct {
   /// All ranks list the same tensors in the same order.
   int tensor_count;
   const PartitaTensorInfo *tensors;
-  /// What a call of a function needs on the rank.
+  /// The sizes of `saved` and `temporaries` in this rank's PartitaCall.
   size_t saved_bytes, temporary_bytes;
   /// The samples of a program's step over all ranks, and the places among
   /// them, in ascending order, of those that the rank reads.
@@ -115,8 +115,8 @@ const PartitaDescription *partita_describe(int rank);
 typedef enum {
   /// The handle has all ranks, and runs them as threads.
   PARTITA_THREADS = 0,
-  /// With these it has one rank, and all ranks make the same calls in the same
-  /// order.
+  /// With the connections below, a handle has one rank, and all ranks make the
+  /// same calls in the same order.
   PARTITA_MPI = 1,
   PARTITA_NCCL = 2,
   PARTITA_MESSAGES = 3
@@ -202,7 +202,7 @@ PartitaStatus partita_get(Partita *handle, const char *name, double *value);
 // Functions
 //===----------------------------------------------------------------------===//
 
-/// What one rank gives to a forward call, and later to its backward call.
+/// One rank's arguments of a forward call, and later of its backward call.
 typedef struct {
   /// One for each tensor of the description. Those that the pass does not take
   /// are not looked at.

@@ -20,7 +20,7 @@
 
 namespace partita::sweep {
 
-/// What a rank spends on a layer in one step.
+/// The time and the memory that a rank spends on a layer in one step.
 struct LayerFigures {
   /// Seconds of computation. `forward` includes the loss. `backward` includes
   /// recomputation, and the update as far as the compute stream runs it or
@@ -58,8 +58,8 @@ struct StepByLayers {
   /// There is an entry for each of `layers`.
   std::vector<LayerFigures> figures;
   std::vector<LayerReshard> reshards;
-  /// What belongs to no layer, and the time in which the ranks of a pipeline
-  /// wait for other stages.
+  /// `others` has the time and memory that belong to no layer. `betweenStages`
+  /// has the time in which the ranks of a pipeline wait for other stages.
   LayerFigures others, betweenStages;
   /// The ranks whose times these are: one, or one of each pipeline rank.
   /// Without a simulation there is none.

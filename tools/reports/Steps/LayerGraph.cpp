@@ -27,8 +27,8 @@ public:
     graph.title = "Splits and collectives";
     graph.note =
         "A frame holds one repetition of a block, and a dashed edge leads to "
+        "the next. Labels on edges are the collectives of the forward (↓) and "
         "the "
-        "next. Labels on edges are the collectives of the forward (↓) and the "
         "backward pass (↑), with the bytes that a rank sends in a step, summed "
         "over the repetitions. Norms and activations are left out.";
     graph.origin = Origin::planned;
@@ -228,8 +228,9 @@ private:
   llvm::ArrayRef<PlannedLayer> layers;
   /// This index stands for the loss.
   const size_t end;
-  /// By layer: its node, and the first layer with a node that reads it.
+  /// The node of each layer, if that is drawn.
   std::vector<std::optional<size_t>> nodeOf;
+  /// For each layer, the first drawn layer that reads it, or else `end`.
   std::vector<size_t> next;
   std::map<std::string, size_t> colours;
   std::map<Ends, Traffic> edges;

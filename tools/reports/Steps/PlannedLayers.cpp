@@ -91,13 +91,13 @@ public:
   }
 
 private:
-  /// What is known about a value of the forward pass.
+  /// The layers and parameters from which a value of the forward pass comes.
   struct Flow {
     /// The nearest layers that are not minor. A weight has none.
     SmallVector<size_t, 2> sources;
     /// The parameters that it is made of, until a layer has used it.
     SmallVector<StringRef, 1> parameters;
-    /// What each of its dimensions runs over, or "".
+    /// A word for each dimension of the value, such as "samples", or "".
     SmallVector<StringRef> words;
   };
 

@@ -23,8 +23,7 @@ struct PlannedLayer {
     /// An input of the model.
     input,
     /// A matmul, a convolution, an attention or a look-up. Tables have a row
-    /// for
-    /// each, which includes the layers up to the next one.
+    /// for each, which includes the layers up to the next one.
     main,
     /// It combines the results of several layers, as a residual sum does.
     join,
