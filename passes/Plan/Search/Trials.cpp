@@ -268,7 +268,7 @@ Lowered Trials::apply(const Candidate &candidate, ModuleOp from) const {
   }
   Lowered made{from.clone()};
   // The calls of stages are ordered by the speed of their devices.
-  if (candidate.setup.pipeline.hasStages())
+  if (candidate.setup.pipeline.hasStages() && options.machine)
     cost::setMachine(*made.module, machine);
   made.run([&](OpPassManager &manager) {
     if (FailureOr<plan::Plan> complete =
@@ -290,7 +290,10 @@ Lowered Trials::partition(const Candidate &candidate, ModuleOp from) const {
 
 Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
   ModuleOp module = *made.module;
-  module->setAttr(dist::kMachineAttr, cost::machineAttr(context, machine));
+  // A nominal machine only prices the trial. The program is scheduled without
+  // one, and the trial must be that program.
+  if (options.machine)
+    module->setAttr(dist::kMachineAttr, cost::machineAttr(context, machine));
   if (candidate.bucketBytes > 0 && !candidate.given && options.bucketBytes == 0)
     module->setAttr(dist::kBucketBytesAttr,
                     Builder(context).getI64IntegerAttr(candidate.bucketBytes));
