@@ -591,10 +591,16 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
   printBytes("p.persistentBytes", [](spmd::ClassOp op) {
     return op.getPersistentBytes().value_or(0);
   });
-  if (isFunction)
+  if (isFunction) {
     printBytes("f.savedBytes", [](spmd::ClassOp op) {
       return spmd::numberOf(op, kSavedBytesAttr);
     });
+    for (auto each : module.getOps<nn::VariableOp>())
+      if (each.getRole() == nn::Role::parameter &&
+          each->hasAttr(nn::kWrittenAttr))
+        os << "  f.writtenWeights.emplace_back("
+           << stringLiteral(each.getSymName()) << ");\n";
+  }
   auto hostBytesOf = [](spmd::ClassOp op) { return op.getHostBytes(); };
   if (llvm::any_of(schedule.classes, hostBytesOf))
     printBytes("p.hostArenaBytes", hostBytesOf);

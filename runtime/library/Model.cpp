@@ -146,8 +146,12 @@ void Model::listFunction() {
                 "persistent and saved bytes, in multiples of 16");
   for (const Variable &each : program.variables)
     if (each.role != Role::constant)
-      tensors.push_back({each.tensor.name, kindOf(each.role), each.tensor,
-                         each.tensor.dims, each.tensor.type, &each});
+      tensors.push_back(
+          {each.tensor.name,
+           std::ranges::contains(function.writtenWeights, each.tensor.name)
+               ? PARTITA_STATE
+               : kindOf(each.role),
+           each.tensor, each.tensor.dims, each.tensor.type, &each});
 }
 
 std::int64_t Model::persistentBytes(int rank) const {
@@ -205,6 +209,11 @@ const PartitaDescription &Model::describe(int rank) const {
     info.dtype = dlpackTypeOf(each.type);
     info.ndim = int(each.shape.size());
     info.shape = keep(each.shape);
+    if (const Variable *variable = each.variable) {
+      info.onnx_name =
+          variable->onnxName ? variable->onnxName->c_str() : info.name;
+      info.onnx_transposed = variable->onnxTransposed;
+    }
     if (!isFunction || !hasTile(program, each.tensor, rank))
       continue;
     const Tile tile = tileOf(program, each.tensor, rank);

@@ -82,6 +82,8 @@ class TensorInfo(c.Structure):
         tile_shape=INTEGERS,
         in_forward=c.c_int,
         in_backward=c.c_int,
+        onnx_name=c.c_char_p,
+        onnx_transposed=c.c_int,
     )
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import onnx
 import pytest
 import torch
 from binding import (
@@ -207,6 +208,30 @@ def test_state_and_bad_calls(h: Harness) -> None:
         program.write(x=first["x"] * np.nan)
         with refused(BAD_VALUES, "loss is not finite at step 6"):
             program.step()
+
+
+@forms("cpu")
+def test_weights_name_their_initializers(h: Harness) -> None:
+    # For a sequence, this exporter stores the weight's transpose.
+    model, x = nn.Sequential(nn.Linear(6, 4)), torch.randn(BATCH, 3, 6)
+    torch.onnx.export(model, (x,), "model.onnx", dynamo=False)
+    h.lower("--loss mse")
+    library = build_library("train.src", h.target)
+    stored = {x.name: x for x in onnx.load("model.onnx").graph.initializer}
+    description = library.describe()
+    with Program(library) as program:
+        weights = [
+            each
+            for each in description.tensors[: description.tensor_count]
+            if each.kind == Kind.WEIGHT
+        ]
+        for each in weights:
+            values = onnx.numpy_helper.to_array(stored[each.onnx_name.decode()])
+            np.testing.assert_array_equal(
+                program.read(each.name.decode()),
+                values.T if each.onnx_transposed else values,
+            )
+    assert sorted(x.onnx_transposed for x in weights) == [0, 1]
 
 
 def test_two_libraries_beside_pytorch() -> None:

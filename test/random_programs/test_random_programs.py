@@ -33,6 +33,8 @@ def long(command):
         "quick 0..2 --function",
         long("quick 3..134 --function"),
         "emulated 301 --function",
+        # This model writes a weight that it trains.
+        "quick 310 --function",
         long("emulated 302..364 --function"),
         long("optimized 200..217 --function"),
         # Large tensors bring the fused loss head, chunked evaluation and other

@@ -46,6 +46,8 @@ struct Function {
   std::vector<FunctionTensor> tensors;
   /// Bytes of the block of saved values, per rank class.
   std::vector<std::int64_t> savedBytes;
+  /// These weights have a gradient, and the forward pass also writes them.
+  std::vector<std::string> writtenWeights;
 };
 
 inline void addTensor(Function &function, FunctionTensor::Kind kind,

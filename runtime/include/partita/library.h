@@ -59,7 +59,8 @@ typedef enum {
   PARTITA_WEIGHT = 3,
   /// The model never changes it.
   PARTITA_BUFFER = 4,
-  /// A step or a forward call changes it in place, as running statistics.
+  /// A step or a forward call changes it in place, as running statistics. In
+  /// a function, so is a trained weight that the model itself writes.
   PARTITA_STATE = 5,
   PARTITA_OPTIMIZER_STATE = 6,
   PARTITA_METRIC = 7,
@@ -81,6 +82,11 @@ typedef struct {
   const int64_t *tile_start, *tile_shape;
   /// Whether these calls of a function take the tile. None takes an empty one.
   int in_forward, in_backward;
+  /// A variable's initializer in the ONNX file, and whether that is its
+  /// transpose. The name is empty if the file has none, and null for any other
+  /// tensor.
+  const char *onnx_name;
+  int onnx_transposed;
 } PartitaTensorInfo;
 
 typedef struct {
