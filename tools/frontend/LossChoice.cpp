@@ -25,6 +25,9 @@ void requestTensorsOfLoss(ModelOptions &options) {
   StringRef loss = options.pipeline.loss;
   bool isOwn = loss.consume_front("output:");
   import.trainedOutput = isOwn ? loss.str() : options.pipeline.output;
+  // The caller of a function gets every output, whatever has a gradient.
+  if (options.pipeline.function.isWanted && options.pipeline.output.empty())
+    import.trainedOutput.reset();
   import.lossTensors.clear();
   import.lossFiles.clear();
   std::map<StringRef, std::vector<std::string>> byKind;
