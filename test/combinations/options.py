@@ -227,6 +227,8 @@ IRRELEVANT = {
     "--cudnn": "changes prices, as --machine does",
     "--config": "gives other flags their values",
     "--emit": "chooses the output",
+    "--cache-dir": "chooses where the output is kept",
+    "--cached": "chooses where the output is kept",
     "--save-temps": "chooses the output",
     "--mlir-print-ir-after-all": "changes only messages",
     "--mlir-print-ir-after": "changes only messages",

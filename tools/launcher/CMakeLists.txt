@@ -33,6 +33,7 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Jobs/Process.cpp
   Jobs/Relay.cpp
   Jobs/SiteJobs.cpp
+  Run/CachedBuild.cpp
   Run/DataTrial.cpp
   Run/Datasets.cpp
   Run/DirectoryIdentity.cpp

@@ -36,6 +36,7 @@
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "tools/frontend/Version.h"
+#include "tools/launcher/Run/CachedBuild.h"
 #include "tools/launcher/Run/OpenChoices.h"
 #include "tools/launcher/Run/Privacy.h"
 #include "tools/reports/Plans/PlanReport.h"
@@ -551,6 +552,31 @@ int Compilation::writeProgram() {
   return kSuccess;
 }
 
+static int buildThroughCache(Compilation &line, const frontend::Model &model,
+                             const std::string &directory) {
+  launch::Flags flags;
+  // The options of a config file are listed one by one.
+  for (const auto &[name, value] : line.givenOptions)
+    if (name != "--config" && name != "--quiet")
+      flags.push_back({name, value, line.find(name)->path});
+  line.build.isLibrary |= line.options.pipeline.function.isWanted;
+  line.isIntermediate = true;
+  const launch::CachedBuild cached{
+      directory, *model.module, flags, {line.options.pipeline}, line.build};
+  const std::string output = line.output;
+  llvm::Expected<bool> isBuilt =
+      cached.provide(output, [&](const std::string &program) {
+        line.output = program;
+        return line.run(model) == kSuccess;
+      });
+  if (!isBuilt)
+    return fail(toString(isBuilt.takeError()));
+  if (*isBuilt)
+    line.say() << (line.output == output ? "cached    " : "built     ")
+               << output << '\n';
+  return exitCode(*isBuilt);
+}
+
 int runCompile(const Words &words) {
   Compilation line(
       "compile", "MODEL.onnx [options] -o PROGRAM",
@@ -572,6 +598,15 @@ int runCompile(const Words &words) {
               "-o); plan-file is the JSON for --plan, certificate the input of "
               "partita check, library a shared object with a C interface",
               line.emit);
+  bool isCached = false;
+  std::string cacheDirectory;
+  line.toggle("--cached",
+              "copy the program or library from the cache of partita train, "
+              "and build it there unless an equal one is known",
+              isCached);
+  line.text("--cache-dir", "DIR",
+            "with --cached: the cache (default: ~/.cache/partita/programs)",
+            cacheDirectory, CommandLine::Path::outputDirectory);
   line.addBuildOptions();
   std::string phases = "phases (--emit):\n";
   for (int phase = 0; phase <= int(Phase::source); ++phase)
@@ -596,11 +631,19 @@ int runCompile(const Words &words) {
   if (std::string error = line.checkTarget(); writesProgram && !error.empty())
     return line.usageError(error);
 
+  if (isCached &&
+      (!writesProgram || line.emit == "source" || isDevice(line.output) ||
+       !line.entries.requests.empty() || !line.saveTemps.empty()))
+    return line.usageError(
+        "--cached is for a program or a library of one "
+        "shape in a file, without --save-temps; leave it out");
+
   frontend::Context context(/*showRemarks=*/line.build.verbose);
   frontend::Model model = readModel(context, line.operands[0], line.options);
   if (!model.module)
     return kFailure;
-  const int code = line.run(model);
+  const int code = isCached ? buildThroughCache(line, model, cacheDirectory)
+                            : line.run(model);
   // Stored IR may have its optimizer already, with any learning rate.
   if (std::string note = launch::describeDefaultRate(line.options.pipeline);
       code == kSuccess && writesProgram && !note.empty() &&

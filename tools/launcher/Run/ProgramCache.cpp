@@ -23,6 +23,7 @@
 #include "llvm/Support/xxhash.h"
 #include "llvm/TargetParser/Host.h"
 #include <fstream>
+#include <unistd.h>
 
 namespace partita::launch {
 
@@ -36,6 +37,16 @@ static std::string digestOf(llvm::StringRef bytes) {
 
 static std::string digestOfFile(const std::string &path) {
   return digestOf(MappedFile(path).text());
+}
+
+std::string openProgramCache(const std::string &named) {
+  if (named.empty())
+    return openUserCache("programs", kCacheAdvice);
+  // A folder that exists may serve other purposes, and keeps its mode.
+  std::string folder = absolutePath(named);
+  if (!fileExists(folder))
+    makePrivateFolder(folder);
+  return folder;
 }
 
 void CacheKey::add(mlir::ModuleOp model) {
@@ -130,6 +141,8 @@ void CacheKey::add(const codegen::BuildOptions &build) {
     for (const auto &[feature, isPresent] : llvm::sys::getHostCPUFeatures())
       addText(isPresent ? feature : "");
 }
+
+void CacheKey::addUser() { addText(llvm::Twine(geteuid())); }
 
 std::string CacheKey::str() const { return digestOf(text); }
 

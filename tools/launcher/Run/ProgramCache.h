@@ -15,6 +15,14 @@
 
 namespace partita::launch {
 
+inline constexpr char kCacheAdvice[] =
+    "give a --cache-dir of your own, or name that cache with it if you trust "
+    "the account";
+
+/// Makes and returns the folder that --cache-dir has `named`, or else the
+/// user's own. Returns "" if the user has none that can be written.
+std::string openProgramCache(const std::string &named);
+
 /// A hash of all that a program depends on. Files count by their content.
 class CacheKey {
 public:
@@ -26,6 +34,8 @@ public:
   void add(const Placement &placement);
   /// This compiler, the C++ compiler, the runtime and the processor.
   void add(const codegen::BuildOptions &build);
+  /// Users who share a --cache-dir cannot read each other's entries.
+  void addUser();
 
   std::string str() const;
 

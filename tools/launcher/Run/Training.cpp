@@ -43,21 +43,10 @@ namespace {
 /// The exit code of a run that the process of --callback has paused.
 constexpr int kPaused = 3;
 
-constexpr char kCacheAdvice[] =
-    "give a --cache-dir of your own, or name that cache with it if you trust "
-    "the account";
-
 /// Returns --cache-dir, or the user's cache, or one in the run where there is
 /// no writable home.
 std::string openCache(const Training &training, const RunDirectory &run) {
-  if (!training.cacheDirectory.empty()) {
-    // A folder that exists may serve other purposes, and keeps its mode.
-    std::string named = absolutePath(training.cacheDirectory);
-    if (!fileExists(named))
-      makePrivateFolder(named);
-    return named;
-  }
-  std::string cache = openUserCache("programs", kCacheAdvice);
+  std::string cache = openProgramCache(training.cacheDirectory);
   if (cache.empty()) {
     cache = run.scripts() + "/programs";
     refuseForeign(cache, kCacheAdvice);
@@ -193,8 +182,7 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
       cacheFolder(openCache(training, directory)) {
   directory.requireFitness();
   cache.closeEntries();
-  // Users who share a --cache-dir cannot read each other's entries.
-  inputs.add(Flags{{{"user", std::to_string(geteuid())}}});
+  inputs.addUser();
   inputs.add(model);
   for (mlir::ModuleOp shape : training.furtherShapes)
     inputs.add(shape);
@@ -371,11 +359,9 @@ std::string Supervisor::checkedOn() const {
 Ending Supervisor::launch(const Placement &placement,
                           const plan::Plan &compiled) {
   HostList hosts = hostsFor(placement, compiled);
-  // A script has chosen no run directory, and finds nothing in it.
-  if (!flags.find("--commands"))
-    training.say("training",
-                 "in " + training.runDirectory +
-                     (hosts.empty() ? "" : " on " + printHosts(hosts)));
+  training.say("training",
+               "in " + training.runDirectory +
+                   (hosts.empty() ? "" : " on " + printHosts(hosts)));
   Flags all = flags;
   all.set({"--ask-for-entries", ""});
   fallbacks->applyTo(all);
