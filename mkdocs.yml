@@ -76,7 +76,7 @@ nav:
       - Models and scripts:
           - docs/reference/onnx-files.md
           - docs/reference/trial.md
-          - docs/reference/compiled-steps.md
+          - docs/reference/compiled-modules.md
           - docs/reference/steps.md
           - docs/reference/script-objects.md
           - docs/reference/script-devices.md
@@ -113,7 +113,7 @@ nav:
       - Design:
           - docs/internals/architecture.md
           - docs/internals/exporter.md
-          - docs/internals/compiled-steps.md
+          - docs/internals/compiled-modules.md
           - docs/internals/ir.md
           - docs/internals/planning.md
           - docs/internals/certificate.md

@@ -41,6 +41,7 @@ def main() -> None:
     parser.add_argument("--eager", action="store_true", help="train in PyTorch")
     parser.add_argument("--target", choices=["cpu", "cuda"], default="cpu")
     given = parser.parse_args()
+    torch.set_default_device(given.target)
     torch.manual_seed(0)
     generator, critic = network(NOISE, 2), network(2, 1)
     average = copy.deepcopy(generator).requires_grad_(False)
@@ -68,7 +69,7 @@ def main() -> None:
         return loss
 
     if not given.eager:
-        step = partita_torch.compile(step, target=given.target)
+        step = partita_torch.compile(step)
 
     for done in range(1, given.steps + 1):
         loss = step(points_on_ring(BATCH))

@@ -66,7 +66,6 @@ void partita::loadVariables(const Program &program, const StartValues &values,
     std::fflush(stdout);
     shown = std::chrono::steady_clock::now();
   };
-  // The script of --commands sends what has no start value.
   for (const Variable &variable : program.variables)
     if ((values.valueOf(variable) || !variable.averageOf.empty()) &&
         loadVariable(program, variable, read, rank) > 0)

@@ -40,8 +40,6 @@ partita_add_runtime_library(PartitaRuntimeTrain
   job/Vote.cpp
   loop/AssumptionGuard.cpp
   loop/CallerLink.cpp
-  loop/CommandLink.cpp
-  loop/CommandLoop.cpp
   loop/DataStepRunner.cpp
   loop/ForwardBatches.cpp
   loop/LabelSums.cpp

@@ -9,7 +9,6 @@
 
 #include "base/Notes.h"
 #include "text/Quantity.h"
-#include "train/loop/CommandLoop.h"
 #include "train/loop/TrainingLoop.h"
 #include "train/start/KernelChoice.h"
 
@@ -21,8 +20,6 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   // Logging reports what those before it have measured, and a checkpoint
   // records the result of the evaluation at the same step.
   Callbacks callbacks;
-  if (!run.job.options.commands.empty())
-    return callbacks;
   for (auto make : {makeLogitsCheck, makeModelTrial, makeGradientInspection,
                     makeMixing, makeBalance, makeTraceFile, makeReplicaChecks,
                     makeStepMetrics, makeEvaluation, makeLogging,
@@ -43,9 +40,8 @@ static bool allowsGraphs(const RankContext &run) {
   bool isWanted = options.graphs.value_or(
       run.world.size == 1 ||
       (!run.job.oneProcess && !run.program.overlapsSteps));
-  return (options.trains() || !options.commands.empty()) &&
-         run.device->kind() == Device::Kind::cuda && isWanted && !isHostAsked &&
-         options.trace.empty() && !run.checks &&
+  return options.trains() && run.device->kind() == Device::Kind::cuda &&
+         isWanted && !isHostAsked && options.trace.empty() && !run.checks &&
          std::all_of(run.parts.communicators.begin(),
                      run.parts.communicators.end(),
                      [](const auto &group) { return group->fitsGraphs(); });
@@ -147,8 +143,6 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
   run.steps->refresh();
   if (job.options.selfCheck)
     return runSelfCheck(run, checks);
-  if (!job.options.commands.empty())
-    return runCommandLoop(run);
   scanLabels(run);
   if (job.plan)
     run.sync->check(job.training,

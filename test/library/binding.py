@@ -10,7 +10,6 @@ with Function(library) as function:
 """
 
 import ctypes as c
-import enum
 import shutil
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
@@ -22,137 +21,26 @@ import ml_dtypes
 import numpy as np
 import numpy.typing as npt
 import pytest
+from partita_torch.compiled.c_interface import (
+    BAD_CALL,
+    CPU,
+    CUDA,
+    THREADS,
+    DataType,
+    Description,
+    Kind,
+    Options,
+    RankCall,
+    Tensor,
+)
 from quick_build import toolchain_for
 
 Array = npt.NDArray[Any]
-CPU, CUDA = 1, 2
-THREADS, MPI, NCCL, MESSAGES = range(4)
-BAD_CALL, BAD_VALUES, FAILED = 1, 2, 3
-INTEGERS = c.POINTER(c.c_int64)
 # These are DLPack's codes of NumPy's kinds, of which V is bfloat16.
 TYPE_CODES = {"i": 0, "u": 1, "f": 2, "V": 4, "b": 6}
 
 
-class Kind(enum.IntEnum):
-    INPUT = 0
-    LABELS = 1
-    OUTPUT = 2
-    WEIGHT = 3
-    BUFFER = 4
-    STATE = 5
-    OPTIMIZER_STATE = 6
-    METRIC = 7
-    OUTPUT_GRADIENT = 8
-    INPUT_GRADIENT = 9
-    WEIGHT_GRADIENT = 10
-
-
 VARIABLES = Kind.WEIGHT, Kind.BUFFER, Kind.STATE
-
-
-def fields(**types: Any) -> list[tuple[str, Any]]:
-    return list(types.items())
-
-
-class DataType(c.Structure):
-    _fields_ = fields(code=c.c_uint8, bits=c.c_uint8, lanes=c.c_uint16)
-
-
-class Tensor(c.Structure):
-    _fields_ = fields(
-        data=c.c_void_p,
-        device_type=c.c_int,
-        device_id=c.c_int,
-        ndim=c.c_int,
-        dtype=DataType,
-        shape=INTEGERS,
-        strides=INTEGERS,
-        byte_offset=c.c_uint64,
-    )
-
-
-class TensorInfo(c.Structure):
-    _fields_ = fields(
-        name=c.c_char_p,
-        kind=c.c_int,
-        dtype=DataType,
-        ndim=c.c_int,
-        shape=INTEGERS,
-        tile_start=INTEGERS,
-        tile_shape=INTEGERS,
-        in_forward=c.c_int,
-        in_backward=c.c_int,
-        onnx_name=c.c_char_p,
-        onnx_transposed=c.c_int,
-    )
-
-
-class Description(c.Structure):
-    _fields_ = fields(
-        version=c.c_int,
-        name=c.c_char_p,
-        device_type=c.c_int,
-        ranks=c.c_int,
-        planned_device=c.c_int,
-        is_function=c.c_int,
-        has_backward=c.c_int,
-        tensor_count=c.c_int,
-        tensors=c.POINTER(TensorInfo),
-        saved_bytes=c.c_size_t,
-        temporary_bytes=c.c_size_t,
-        batch=c.c_int64,
-        sample_count=c.c_int64,
-        samples=INTEGERS,
-    )
-
-
-BEGIN = c.CFUNCTYPE(
-    c.c_int,
-    c.c_void_p,
-    c.c_int,
-    c.c_int,
-    c.c_void_p,
-    c.c_size_t,
-    c.POINTER(c.c_void_p),
-)
-WAIT = c.CFUNCTYPE(c.c_int, c.c_void_p, c.c_void_p)
-
-
-class Messages(c.Structure):
-    _fields_ = fields(context=c.c_void_p, send=BEGIN, receive=BEGIN, wait=WAIT)
-
-
-class Options(c.Structure):
-    _fields_ = fields(
-        weights=c.c_char_p,
-        folder=c.c_char_p,
-        seed=c.c_uint64,
-        threads=c.c_int,
-        gpus=c.POINTER(c.c_int),
-        through_host=c.c_int,
-        connection=c.c_int,
-        mpi_comm=c.c_void_p,
-        rank=c.c_int,
-        nccl_id=c.c_char_p,
-        messages=c.POINTER(Messages),
-    )
-
-
-class RankCall(c.Structure):
-    _fields_ = fields(
-        tensors=c.POINTER(Tensor),
-        tensor_count=c.c_int,
-        saved=c.c_void_p,
-        saved_bytes=c.c_size_t,
-        temporaries=c.c_void_p,
-        temporary_bytes=c.c_size_t,
-        stream=c.c_void_p,
-        seed=c.c_uint64,
-        step=c.c_int64,
-        ticket=c.c_uint64,
-        forward_seed=c.c_uint64,
-        forward_step=c.c_int64,
-    )
 
 
 class LibraryError(Exception):

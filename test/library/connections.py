@@ -9,7 +9,14 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from binding import BEGIN, MESSAGES, NCCL, WAIT, Library, Messages
+from binding import Library
+from partita_torch.compiled.c_interface import (
+    BEGIN,
+    MESSAGES,
+    NCCL,
+    WAIT,
+    Messages,
+)
 
 T = TypeVar("T")
 

@@ -13,21 +13,23 @@ from typing import Any
 import numpy as np
 import pytest
 from binding import (
-    BAD_CALL,
-    BAD_VALUES,
-    FAILED,
     VARIABLES,
     Array,
     Function,
-    Kind,
     Library,
     LibraryError,
-    RankCall,
     build_library,
     refused,
     unwritten,
 )
 from connections import Mail, on_each_rank
+from partita_torch.compiled.c_interface import (
+    BAD_CALL,
+    BAD_VALUES,
+    FAILED,
+    Kind,
+    RankCall,
+)
 from safetensors.numpy import save_file
 
 W, C = np.float32([1, 2, 3, 4]), np.float32([2, -1, 1, 3])

@@ -12,17 +12,15 @@ import onnx
 import pytest
 import torch
 from binding import (
-    BAD_CALL,
-    BAD_VALUES,
     Array,
     Buffer,
-    Kind,
     Library,
     Program,
     build_library,
     refused,
 )
 from connections import on_each_rank
+from partita_torch.compiled.c_interface import BAD_CALL, BAD_VALUES, Kind
 from safetensors.numpy import load_file
 from torch import nn
 from train_harness import Harness, Model, export, forms, metric, run, write_data

@@ -1,16 +1,25 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""A script for DDP that compiles its steps. torchrun starts it, with its cases."""
+"""A script for DDP and FSDP that compiles its modules. torchrun starts it, with its cases."""
 
+import contextlib
 import sys
-import warnings
 
 import pytest
 import torch
 import torch.nn.functional as F
-from own_loops import agrees, batches, compiled, descend, network, regression
+from own_loops import (
+    Net,
+    agrees,
+    batches,
+    compiled,
+    descend,
+    network,
+    regression,
+)
 from partita_torch import InputError
 from torch import distributed, nn, optim
+from torch.distributed.fsdp import fully_shard
 from torch.nn.parallel import DistributedDataParallel
 
 
@@ -19,110 +28,134 @@ def own_batches(count=3, rows=4):
     return batches(count, rows)
 
 
-def summed(value):
-    total = torch.as_tensor(value).clone()
-    distributed.all_reduce(total)
-    return total
+def counting_buckets(wrapper):
+    """Returns a list that tells of each call whether DDP will average its gradients."""
+    seen, finish = [], wrapper._post_forward
+
+    def note(outputs):
+        seen.append(wrapper.require_backward_grad_sync)
+        return finish(outputs)
+
+    wrapper._post_forward = note
+    return seen
 
 
-def loop():
-    """The loss is a sum, noise is each process's own, and the last one saves."""
+def pairs(m, x):
+    """Pairs, means and noise stay within a process."""
+    y = m.b(m.a(x - x.mean(0) + torch.randn_like(x) / 10).tanh())
+    first, second = y.chunk(2)
+    return F.logsigmoid(first - second).sum(), y
+
+
+def loop(**plan):
+    """The processes share a plan, unless their shapes differ or they accumulate."""
+    rank, seen = distributed.get_rank(), []
 
     def script(decorate):
-        model, seen = DistributedDataParallel(network()), []
-        optimizer = optim.Adam(model.parameters(), 0.02)
-        scheduler = optim.lr_scheduler.StepLR(optimizer, 2)
-
-        @decorate
-        def step(x, y):
-            outputs = model(x + torch.randn_like(x) / 10)
-            loss = F.mse_loss(outputs, y, reduction="sum")
-            optimizer.zero_grad()
-            loss.backward()
-            norm = nn.utils.clip_grad_norm_(model.parameters(), 2.0)
-            optimizer.step()
-            scheduler.step()
-            right = (outputs.argmax(1) == y.argmax(1)).sum()
-            return (
-                outputs.detach(),
-                norm,
-                loss.item() / len(x),
-                right,
-                right * 100 / len(x),
-            )
-
-        data = own_batches() + own_batches(1, rows=3)
-        for _ in range(2):
-            for batch in data:
-                outputs, norm, *numbers = step(*batch)
-                seen.append([outputs, norm, *map(summed, numbers)])
-            with torch.no_grad():
-                model.module[0].bias.mul_(0.5)
-            if distributed.get_rank() == distributed.get_world_size() - 1:
-                torch.save(
-                    [model.state_dict(), optimizer.state_dict()["state"]],
-                    "last.pt",
+        model = DistributedDataParallel(Net(pairs))
+        optimizer, results = optim.Adam(model.parameters(), 0.02), []
+        seen[:] = [counting_buckets(model)]
+        forward = decorate(model.__call__)
+        data = own_batches(6)
+        data[2] = batches(1, rows=4 + 2 * (rank == 1))[0]
+        for i, (x, _) in enumerate(data):
+            with model.no_sync() if i == 3 else contextlib.nullcontext():
+                loss, y = forward(x.requires_grad_())
+                # Only some processes give a weight a further gradient.
+                penalty = (
+                    model.module.a.bias.square().sum() if rank and i else 0
                 )
-                seen.append(torch.load("last.pt"))
-            distributed.barrier()
-        return seen, model, optimizer, scheduler.get_last_lr()
+                (loss + y.square().mean() + penalty).backward()
+            if i != 3:
+                optimizer.step()
+                optimizer.zero_grad()
+            results.append([loss, x.grad])
+        return results, model, optimizer
 
-    with warnings.catch_warnings():
-        warnings.filterwarnings("error", "under DDP")
-        agrees(script)
+    agrees(script, **plan or dict(sync="factor_broadcast"))
+    assert seen[0] == [False, False, True, False, True, False], seen
+
+
+def tensor_parallel():
+    loop(grid=f"{distributed.get_world_size()}:model")
+
+
+def searched():
+    """The gradients are large enough for a plan, which nobody has asked for."""
+    seen = []
+
+    def script(decorate):
+        layers = nn.Linear(4, 3072), nn.Tanh(), nn.Linear(3072, 3072), nn.Tanh()
+        model = DistributedDataParallel(
+            nn.Sequential(*layers, nn.Linear(3072, 4))
+        )
+        seen[:] = [counting_buckets(model)]
+        step = decorate(regression(model, optim.SGD(model.parameters(), 1e-3)))
+        return [step(*x) for x in own_batches()], model
+
+    agrees(script, search=None)
+    assert seen[0] == [False] * 3, seen
+
+
+def derivatives():
+    """`autograd.grad` gives a process's own gradient, and DDP averages a penalty on it."""
+
+    def script(decorate):
+        model = DistributedDataParallel(network())
+        forward, (x, _) = decorate(model.__call__), own_batches()[0]
+        y = forward(x.requires_grad_()).sum()
+        own = torch.autograd.grad(y, model.module[0].weight, retain_graph=True)
+        (slope,) = torch.autograd.grad(y, x, create_graph=True)
+        (slope.square().sum() + 0 * model.module[2].bias.sum()).backward()
+        return own, [each.grad for each in model.parameters()]
+
+    agrees(script, sync="all_reduce")
 
 
 def batch_norm():
-    """Each process normalizes its own samples, and evaluates by itself."""
+    """Each process normalizes its own samples, and one evaluates by itself."""
 
     def script(decorate):
         model = DistributedDataParallel(network(norm=True))
         step = decorate(regression(model, optim.SGD(model.parameters(), 0.1)))
         data = own_batches(rows=6)
-        losses = [summed(step(*batch)) for batch in data]
+        losses = [step(*batch) for batch in data]
         with torch.no_grad():
-            assert model.eval()(data[0][0]).isfinite().all()
-            head = decorate(lambda x: model.module[-1](x.repeat(1, 2)))
-            own = head(data[0][0]) if distributed.get_rank() else 0
-        distributed.barrier()
-        return losses, list(model.parameters()), own
+            alone = decorate(model.module.eval().__call__)
+            return (
+                losses,
+                model,
+                alone(data[0][0]) if distributed.get_rank() else 0,
+            )
 
     agrees(script)
 
 
+def sharded():
+    """The units of FSDP are compiled, and the layer between them."""
+
+    def script(decorate):
+        model = nn.Sequential(network(), nn.Linear(4, 4), network())
+        for each in model[0], model[2], model:
+            fully_shard(each)
+        step = decorate(
+            regression(model, optim.AdamW(model.parameters(), 0.02))
+        )
+        losses = [step(*batch) for batch in own_batches()]
+        return losses, [x.full_tensor() for x in model.parameters()]
+
+    (step,) = agrees(script)
+    assert step.compilations == 3
+
+
 def refusals():
-    model = DistributedDataParallel(network())
-    optimizer = optim.SGD(model.parameters(), 0.1)
-    (x, y), rank = own_batches()[0], distributed.get_rank()
-    with pytest.raises(
-        InputError,
-        match=r"'x' is \[4, 4\] of float32 in process 0, and \[3, 4\]",
-    ):
-        compiled(regression(model, optimizer))(x[rank:], y[rank:])
-    with pytest.raises(InputError, match="compute different things"):
-        compiled(lambda x: descend(optimizer, model(x).mean() * (rank + 2)))(x)
-    with pytest.raises(
-        InputError, match="'weight' differs between the processes"
-    ):
-        compiled(
-            lambda x, weight: descend(optimizer, model(x).mean() * weight)
-        )(x, rank + 0.5)
-    with pytest.raises(InputError, match="the step calls a collective"):
-        compiled(lambda x: summed(descend(optimizer, model(x).mean())))(x)
-    contrast = compiled(
-        lambda x: descend(optimizer, (model(x) @ x.T).logsumexp(1).mean())
-    )
-    with warnings.catch_warnings(record=True) as caught:
-        contrast(x)
-    assert rank or "computes its loss from the whole batch" in str(
-        [x.message for x in caught]
-    )
-    if rank:
-        return
-    with pytest.raises(
-        RuntimeError, match="has ended without taking this step"
-    ):
-        contrast(x)
+    x, rank = own_batches()[0][0], distributed.get_rank()
+    with pytest.raises(InputError, match="would make a plan of its own"):
+        compiled(network(), ranks=2)(x)
+    model = compiled(DistributedDataParallel(network()), sync="all_reduce")
+    loss = model(x).sum()
+    with pytest.raises(RuntimeError, match="must take the same passes"):
+        descend(optim.SGD(model.parameters()), loss) if rank else model(x)
 
 
 if __name__ == "__main__":

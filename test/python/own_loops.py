@@ -29,6 +29,10 @@ def regression(model, optimizer):
     return lambda x, y: descend(optimizer, F.mse_loss(model(x), y))
 
 
+def gradients(module):
+    return {k: x.grad for k, x in module.named_parameters()}
+
+
 def flat(result):
     if isinstance(result, nn.Module):
         return flat(result.state_dict())
@@ -43,11 +47,29 @@ def flat(result):
             for key, each in items
             for k, x in flat(each).items()
         }
+    if result is None:
+        return {"none": torch.zeros(())}
     return {"": torch.as_tensor(result).detach().cpu().clone()}
 
 
+class Net(nn.Module):
+    """Has two layers, and takes its `forward` as a function."""
+
+    def __init__(self, forward, **members):
+        super().__init__()
+        self.a, self.b, self.compute = nn.Linear(4, 8), nn.Linear(8, 4), forward
+        for name, each in members.items():
+            setattr(self, name, each)
+
+    def forward(self, *args, **kwargs):
+        return self.compute(self, *args, **kwargs)
+
+
 def compiled(function, **options):
-    defaults = dict(threads=1, cache_dir="cache", search="off")
+    """The tests of a run share their functions, and leave nothing to PyTorch."""
+    defaults = dict(
+        threads=1, cache_dir="../modules", search="off", strict=True
+    )
     return partita_torch.compile(function, **defaults | options)
 
 
@@ -63,6 +85,7 @@ def agrees(script, tolerance=1e-4, **options):
     for decorator in lambda function: function, decorate:
         torch.manual_seed(0)
         results.append(flat(script(decorator)))
+    assert any(x.compilations for x in steps)
     for each in steps:
         each.close()
     torch.testing.assert_close(

@@ -2,12 +2,9 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """The body of a loop compiles unchanged, and follows eager PyTorch."""
 
-import collections
 import copy
-import math
 import pickle
 
-import numpy as np
 import pytest
 import torch
 import torch.nn.functional as F
@@ -15,29 +12,19 @@ from own_loops import agrees, batches, descend, network, regression
 from torch import nn, optim
 
 full = pytest.mark.full
-Batch = collections.namedtuple("Batch", "state")
 PLANS = {
     "two ranks": dict(ranks=2),
     "one rank": dict(),
     "uneven": dict(ranks=3),
-    "zero 3": dict(ranks=2, zero=3),
-    "micro-batches": dict(ranks=2, micro_batch=2),
     "model": dict(grid="2:model"),
-    "pipeline": dict(pipeline=2),
-    "processes": dict(ranks=2, processes="on"),
-    "servers": dict(ranks=2, sync="parameter_server"),
+    "factors": dict(ranks=2, sync="factor_broadcast"),
     "searched": dict(ranks=2, search=None),
-    "recomputed": dict(ranks=2, recompute="auto", overlap_steps="on"),
+    "recomputed": dict(ranks=2, recompute="*"),
 }
 
 
-class World:
-    def __init__(self):
-        self.gains, self.state = np.ones(2), np.zeros(4)
-
-
 @pytest.mark.parametrize(
-    "plan", [pytest.param(x, marks=[full] * (x != "zero 3")) for x in PLANS]
+    "plan", [pytest.param(x, marks=[full] * (x != "uneven")) for x in PLANS]
 )
 def test_a_loop_with_its_own_validation_and_checkpoints(plan):
     def script(decorate):
@@ -85,11 +72,10 @@ def test_a_loop_with_its_own_validation_and_checkpoints(plan):
 @pytest.mark.parametrize(
     "switches_flags", [False, pytest.param(True, marks=full)]
 )
-def test_a_gan_with_batch_norm_noise_and_an_average(switches_flags, capsys):
+def test_a_gan_with_batch_norm_noise_and_an_average(switches_flags):
     def script(decorate):
         generator, critic = network(norm=True), network(outputs=1, norm=True)
         generator.append(nn.Tanh())
-        critic.insert(3, nn.Dropout(0.3))
         average = copy.deepcopy(generator).requires_grad_(False)
         optimizers = [
             optim.Adam(x.parameters(), 0.02) for x in (generator, critic)
@@ -118,9 +104,8 @@ def test_a_gan_with_batch_norm_noise_and_an_average(switches_flags, capsys):
         return seen, generator, critic, average, optimizers
 
     (step,) = agrees(script, 1e-3, ranks=2)
-    assert step.compilations == 1
-    said = capsys.readouterr().out
-    assert "keeps fetching" not in said and "warning" not in said
+    # The critic's input has a gradient in one of its calls.
+    assert step.compilations == 3
 
 
 @full
@@ -217,7 +202,7 @@ def test_autocast_in_bf16():
 
         return [step(*x) for x in batches()], model
 
-    agrees(script, 1e-2, precision="bf16")
+    agrees(script, 1e-2)
 
 
 @full
@@ -250,70 +235,6 @@ def test_accelerate():
 
     (step,) = agrees(script)
     assert step.compilations == 1
-
-
-def test_what_changes_between_calls(capsys):
-    class Trainer:
-        def __init__(self):
-            self.model = network()
-            self.optimizer = optim.SGD(self.model.parameters(), 0.1)
-            self.count, self.total, self.losses = 0, 0.0, []
-            self.hidden, self.penalizes = torch.zeros(8, 4), False
-
-        def step(self, x, y, weight):
-            self.count += 1
-            outputs = self.model(x + self.hidden)
-            self.hidden = outputs.detach() / 2
-            loss = F.mse_loss(outputs, y) * weight * math.cos(self.count / 10)
-            if self.penalizes:
-                loss = loss + outputs.square().mean()
-            descend(self.optimizer, loss)
-            self.total += loss.item() * len(x)
-            self.losses.append(float(loss.detach()))
-
-    def script(decorate):
-        trainer = Trainer()
-        step = decorate(trainer.step)
-        for i, batch in enumerate(batches(9)):
-            trainer.penalizes = i >= 3
-            trainer.model[0].requires_grad_(i < 6)
-            trainer.optimizer.param_groups[0]["lr"] *= 0.9
-            step(*batch, 1 + i / 7)
-        return (
-            trainer.model,
-            trainer.count,
-            trainer.total,
-            trainer.losses,
-            trainer.hidden,
-        )
-
-    (step,) = agrees(script)
-    said = capsys.readouterr().out
-    assert step.compilations == 3
-    assert "because 'self.penalizes' has changed from False to True" in said
-    assert "because requires_grad of 'model.0.weight' has changed" in said
-
-
-def test_an_object_that_changes_counts_only_if_it_is_used(capsys):
-    def script(decorate):
-        model, world = network(), World()
-        train = regression(model, optim.SGD(model.parameters(), 0.1))
-        step = decorate(
-            lambda data: train(data.state, data.state * float(world.gains[0]))
-        )
-        seen = []
-        for i, (x, _) in enumerate(batches(20)):
-            world.state[:] = x[0]
-            if i in (10, 15):
-                world.gains = world.gains + (i == 15)
-            seen.append(step(Batch(x)))
-        return seen
-
-    (step,) = agrees(script)
-    said = capsys.readouterr().out
-    assert (
-        step.compilations == 2 and said.count("'world.state' has changed") == 1
-    )
 
 
 @full
@@ -396,21 +317,6 @@ def test_the_script_may_do_anything_between_its_steps():
         return seen, model
 
     agrees(script)
-
-
-@full
-def test_a_kept_state_dict_stays_current_and_costs_a_note(capsys):
-    def script(decorate):
-        model = network()
-        state = model.state_dict()
-        step = decorate(regression(model, optim.SGD(model.parameters(), 0.1)))
-        return [(step(*x), state["0.weight"].clone()) for x in batches(22)]
-
-    agrees(script)
-    assert (
-        "keeps fetching 'model.0.weight', since it keeps another"
-        in capsys.readouterr().out
-    )
 
 
 @full

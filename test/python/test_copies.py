@@ -41,8 +41,8 @@ def test_ddp_script(cases, monkeypatch):
     ("cases", "count"),
     [
         ("loop", 2),
-        pytest.param("loop batch_norm", 3, marks=pytest.mark.full),
-        pytest.param("refusals", 2, marks=pytest.mark.full),
+        pytest.param("tensor_parallel batch_norm sharded", 3, marks=pytest.mark.full),
+        pytest.param("searched derivatives refusals", 2, marks=pytest.mark.full),
     ],
 )
 def test_compiled_steps(cases, count, monkeypatch):

@@ -128,16 +128,6 @@ def test_tensors_leave_and_return_with_their_ties():
     assert module.rows.data_ptr() == table[1].data_ptr()
 
 
-@on_gpu
-def test_a_compiled_step_leaves_room_for_the_script():
-    device, free = torch.device("cuda", 0), torch.cuda.mem_get_info()[0]
-    with on_host({"module": nn.Linear(250, 1000, bias=False).cuda()}) as placement:
-        assert placement.room_beside(device, 2_000_000) == {}
-        room = placement.room_beside(device, 10**9)["memory"]
-        assert room == pytest.approx(0.95 * free - 1.001e9, abs=1000)
-        with pytest.raises(InputError, match="keep the module on the CPU"):
-            placement.room_beside(device, free)
-
 
 @on_gpu
 def test_a_state_dict_remains_an_alias():
@@ -520,3 +510,61 @@ def test_a_script_trains_as_its_loop():
         (module.state_dict(), ours.state_dict()["state"]),
         (twin.state_dict(), theirs.state_dict()["state"]),
     )
+
+
+@pytest.mark.full
+@pytest.mark.requires("emulation")
+@on_gpu
+def test_a_compiled_module_stays_on_its_gpu():
+    """The host never waits, and no tensor of the script moves."""
+
+    def forward(m, x):
+        noise = torch.randn(x.shape, device=x.device, generator=m.own)
+        # The stand-in's generators are not repeatable.
+        return m.b(m.norm(m.a(x * scale)).tanh()) + 0 * noise * torch.randn_like(x)
+
+    scale, results = torch.rand(4, device="cuda"), []
+    for is_compiled in False, True:
+        torch.manual_seed(0)
+        module = Net(forward, norm=nn.BatchNorm1d(4)).cuda()
+        # As cuDNN does for an LSTM, this makes all weights views of one buffer.
+        joined = nn.utils.parameters_to_vector(module.parameters()).detach()
+        nn.utils.vector_to_parameters(torch.cat([joined[:1], joined])[1:], module.parameters())
+        module.own = torch.Generator("cuda")
+        if is_compiled:
+            partita_torch.compile(module, strict=True)
+        addresses = [x.data_ptr() for x in module.parameters()]
+        optimizer = torch.optim.SGD(module.parameters(), 0.1)
+        for i, x in enumerate(torch.randn(3, 8, 4).cuda()):
+            torch.cuda.set_sync_debug_mode("error" if i else "default")
+            optimizer.zero_grad()
+            (y := module(x)).square().mean().backward()
+            optimizer.step()
+            torch.cuda.set_sync_debug_mode("default")
+        assert addresses == [x.data_ptr() for x in module.parameters()]
+        assert y.is_cuda and ("Passes" in y.grad_fn.name()) == is_compiled
+        results.append({k: x.cpu() for k, x in module.state_dict().items()})
+    torch.testing.assert_close(*results, rtol=1e-3, atol=1e-5)
+
+
+@pytest.mark.requires("emulation")
+@on_gpu
+def test_a_compiled_module_under_a_scaler():
+    """The first step overflows in fp16, and the scaler skips it."""
+    results = []
+    for decorate in lambda x: x, partita_torch.compile(strict=True):
+        torch.manual_seed(0)
+        module = decorate(Net().cuda())
+        optimizer = torch.optim.SGD(module.parameters(), 0.1)
+        scaler = torch.GradScaler("cuda", 2.0**30, backoff_factor=2.0**-22)
+        for x in torch.randn(3, 8, 4).cuda():
+            optimizer.zero_grad()
+            with torch.autocast("cuda", torch.float16):
+                loss = module(x).square().mean()
+            scaler.scale(loss).backward()
+            scaler.step(optimizer)
+            scaler.update()
+        assert scaler.get_scale() == 2.0**8
+        results.append({k: x.cpu() for k, x in module.state_dict().items()})
+    assert "f16" in Path("train.cu").read_text()
+    torch.testing.assert_close(*results, rtol=1e-2, atol=1e-3)

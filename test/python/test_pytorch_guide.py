@@ -28,9 +28,9 @@ def follow(section, **names):
     return names
 
 
-def test_a_compiled_step():
+def test_a_compiled_module():
     model, data = nn.Linear(3, 3), TensorDataset(torch.randn(8, 3), torch.arange(8) % 3)
-    models, eager = [model, copy.deepcopy(model)], mock.Mock(compile=lambda **_: lambda x: x)
+    models, eager = [model, copy.deepcopy(model)], mock.Mock(compile=lambda x: x)
     for each, package in zip(models, (partita_torch, eager), strict=True):
         optimizer = torch.optim.SGD(each.parameters(), 0.5)
         names = dict(model=each, optimizer=optimizer, loader=DataLoader(data, 4), F=nn.functional)

@@ -18,7 +18,7 @@ from random_network import Network
 from trial import Trial, Verdict
 
 TESTS = Path(__file__).resolve().parents[1]
-sys.path += [str(TESTS / "library"), str(TESTS / "sweep")]
+sys.path += [str(TESTS / x) for x in ("library", "sweep", "../tools/python")]
 import binding
 
 LAYOUTS = "replicated", "rows", "first"

@@ -30,9 +30,12 @@ class Script:
     def __init__(self, features, diary, is_killed=False):
         self.features = f = features
         self.diary, self.is_killed = diary, is_killed
+        self.rank = int(os.environ["RANK"]) if f.processes > 1 else 0
         torch.manual_seed(f.seed)
         self._build_modules()
-        self.rows = Rows(f, script_loaders.count_rows(f), "rows")
+        self.rows = Rows(
+            f, script_loaders.count_rows(f), "rows" + "'" * self.rank
+        )
         self.data = self.plain_data = script_loaders.training_data(f, self.rows)
         self.eval_data = None
         if f.evaluates:
@@ -91,9 +94,9 @@ class Script:
             os.environ["GLOO_SOCKET_IFNAME"] = "lo"
             torch.distributed.init_process_group(
                 "gloo",
-                store=torch.distributed.HashStore(),
-                rank=0,
-                world_size=1,
+                store=torch.distributed.FileStore(os.environ["STORE"]),
+                rank=self.rank,
+                world_size=self.features.processes,
             )
             self.model = nn.parallel.DistributedDataParallel(
                 self.network, find_unused_parameters=True

@@ -18,13 +18,7 @@ def loop(script, decorate=lambda function: function):
     """
     f, data = script.features, script.data
 
-    @decorate
-    def learn(batches, first, count, step, epoch):
-        return [
-            _learn(script, batch, first + i, count, step, epoch)
-            for i, batch in enumerate(batches)
-        ]
-
+    learn = decorate(_learn)
     measure = decorate(lambda batch: _loss_of(script, batch))
     if f.draws_batches:
         data = SeededLoader(script.plain_data, f.seed)
@@ -38,19 +32,17 @@ def loop(script, decorate=lambda function: function):
                 part.set_epoch(epoch)
         if f.by_epoch:
             _set_rates(script, epoch)
-        losses, batches, left = [], [], f.steps_per_epoch * f.accumulation
+        losses, left = [], f.steps_per_epoch * f.accumulation
         left -= f.missing_rows // f.batch
         for batch in data() if callable(data) else data:
             if not f.by_epoch:
                 _set_rates(script, done)
             # The batches that are left at an epoch's end make a smaller step.
-            count = min(f.accumulation, len(losses + batches) + left)
-            batches.append(batch)
+            count = min(f.accumulation, len(losses) + left)
             left -= 1
-            # A compiled step takes all its batches in one call.
-            if not f.compiles or len(batches) == count:
-                losses += learn(batches, len(losses) + 1, count, done, epoch)
-                batches = []
+            losses.append(
+                learn(script, batch, len(losses) + 1, count, done, epoch)
+            )
             if len(losses) < count:
                 continue
             done += 1
@@ -96,6 +88,8 @@ def _learn(script, batch, number, count, step, epoch):
         else contextlib.nullcontext()
     ):
         loss = _loss_of(script, batch, step, epoch)
+        if f.penalizes:
+            loss = loss + 0.1 * script.network.head.weight.square().sum()
         if accelerator:
             accelerator.backward(loss)
         else:

@@ -56,7 +56,7 @@ def parse_arguments(words):
         action="store_true",
         help="compare each loop with itself after noise, to test the generator",
     )
-    add("--compile", action="store_true", help="compile the step of every script")
+    add("--compile", action="store_true", help="let every script use compile()")
     add("--has-stand-in", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args(words)
 

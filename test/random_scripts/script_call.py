@@ -15,9 +15,19 @@ def call(script, is_restart):
     """Returns the losses of the steps and of the evaluations."""
     f, options = script.features, _options(script.features)
     if f.compiles:
-        kept = "threads cache_dir ranks zero micro_batch search target".split()
+        # The stand-in has one GPU.
+        kept = ["threads", "cache_dir", "search"] + ["ranks"] * (
+            f.device == "cpu"
+        )
         plan = {x: options[x] for x in kept if x in options}
-        return loop(script, partita_torch.compile(rehearse=f.rehearses, **plan))
+        plan.update([f.plan.split("=")] if f.plan else [])
+        decorate = partita_torch.compile(
+            rehearse=f.rehearses, strict=True, **plan
+        )
+        if f.dice("compiled").chance(0.5):
+            return loop(script, decorate)
+        decorate(script.model)
+        return loop(script)
     if is_restart and f.restart_with == "ranks":
         options["ranks"] = 3 - f.ranks
     elif is_restart and f.restart_with:

@@ -62,8 +62,13 @@ class Features:
     gives_steps: bool = False
     config: bool = False
     rehearses: bool = False
-    # The script keeps its loop, and compiles the body of that.
+    # The script keeps its loop, and compiles its model or the loop's body.
     compiles: bool = False
+    # Under DDP, these have different batches, and may be told a plan.
+    processes: int = 1
+    plan: str = ""
+    # The loss uses a weight outside the module.
+    penalizes: bool = False
 
     on_epoch_end: bool = False
     callback_every: int = 0
@@ -114,7 +119,16 @@ def draw(seed, compiles=False):
     features.compiles = compiles or features.dice("compiles").chance(0.3)
     for part in _data, _wrapper, _network, _updates, _plan, _callbacks, _shapes:
         part(features, features.dice(part.__name__))
+    if features.compiles:
+        _own_loop(features, features.dice("own loop"))
     return features
+
+
+def _own_loop(f, dice):
+    f.zero, f.micro_batch, f.penalizes = 0, 0, dice.chance(0.3)
+    if f.device == "cpu" and f.wrapper in ("", "ddp") and dice.chance(0.3):
+        f.wrapper, f.processes, f.ranks = "ddp", 2, 1
+        f.plan = dice.pick("", "sync=all_reduce", "sync=factor_broadcast", "grid=2:model")
 
 
 def _data(f, dice):

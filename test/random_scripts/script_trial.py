@@ -6,6 +6,7 @@ The processes are forks, which spares each the import of PyTorch. They also keep
 apart what Accelerate and torch.distributed leave behind, and may be killed.
 """
 
+import contextlib
 import dataclasses
 import math
 import multiprocessing
@@ -118,15 +119,20 @@ class Trial:
     def _run(self, name, function, *arguments):
         """Returns what `function(diary, *arguments)` gives in a new process."""
         file = self.folder / f"{name}.result"
-        process = multiprocessing.get_context("fork").Process(
-            target=self._as_child, args=(name, function, arguments)
-        )
-        process.start()
-        process.join(SECONDS)
-        if process.is_alive():
-            process.kill()
-            process.join()
-            raise Verdict("BROKE", f"'{name}' has not ended in {SECONDS} s")
+        processes = [
+            multiprocessing.get_context("fork").Process(
+                target=self._as_child, args=(name, rank, function, arguments)
+            )
+            for rank in range(self.features.processes)
+        ]
+        for process in processes:
+            process.start()
+        for process in reversed(processes):
+            process.join(SECONDS)
+            if process.is_alive():
+                for each in processes:
+                    each.kill()
+                raise Verdict("BROKE", f"'{name}' has not ended in {SECONDS} s")
         if file.exists():
             result = pickle.loads(file.read_bytes())
             if isinstance(result, Verdict):
@@ -139,7 +145,12 @@ class Trial:
             )
         return None
 
-    def _as_child(self, name, function, arguments):
+    def _as_child(self, name, rank, function, arguments):
+        """Only the first process is judged, whose gradients depend on all."""
+        if self.features.wrapper == "ddp":
+            os.environ["STORE"] = str(self.folder / f"{name}.store")
+        if self.features.processes > 1:
+            os.environ["RANK"], name = str(rank), name + f"-{rank}" * rank
         # Threads of autograd would race to renew the pool that a fork has lost.
         torch.set_num_threads(1)
         os.chdir(self.folder)
@@ -168,15 +179,17 @@ class Trial:
             for each in script.network.parameters() if noise else ():
                 each.add_(each * noise * torch.randn_like(each))
         start = state_of(script)
-        # PyTorch's Muon rounds to bf16; Partita's keeps the run's precision.
-        in_fp32 = mock.patch.object(torch, "bfloat16", torch.float32)
-        name = "_zeropower_via_newtonschulz"
-        with mock.patch.object(_muon, name, in_fp32(getattr(_muon, name))):
+        with _muon_in_fp32():
             return start, loop(script) | state_of(script)
 
     def _call(self, diary):
         script = Script(self.features, diary)
-        history = call(script, is_restart=bool(self.features.kill))
+        with (
+            _muon_in_fp32()
+            if self.features.compiles
+            else contextlib.nullcontext()
+        ):
+            history = call(script, is_restart=bool(self.features.kill))
         _check_devices(script)
         return history | state_of(script)
 
@@ -189,6 +202,13 @@ class Trial:
         else:
             kill = self.features.kill
             raise Verdict("WRONG", f"the call goes on after {kill}")
+
+
+def _muon_in_fp32():
+    """PyTorch's Muon rounds to bf16; Partita's keeps the run's precision."""
+    in_fp32 = mock.patch.object(torch, "bfloat16", torch.float32)
+    name = "_zeropower_via_newtonschulz"
+    return mock.patch.object(_muon, name, in_fp32(getattr(_muon, name)))
 
 
 def _check_devices(script):

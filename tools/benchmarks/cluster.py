@@ -119,6 +119,8 @@ def add_options(parser):
     parser.add_argument("--warm-up", type=int,
                         help="steps before those (default 2)")
     parser.add_argument("--rounds", type=int)
+    parser.add_argument("--compile", action="store_true",
+                        help="also run DDP's script with partita_torch.compile")
     parser.add_argument("--rows", nargs="+", metavar="NAME",
                         choices=[name for name, _, _ in CONFIGURATIONS],
                         help="only these of the usual list: %(choices)s")
@@ -242,6 +244,9 @@ class Crowd(Program):
 class Ddp(Side):
     """PyTorch's DistributedDataParallel."""
 
+    def variables(self, bench):
+        return {}
+
     def start(self, bench, cluster, steps, hosts, metrics, log):
         words = [bench.net, bench.data, bench.arguments.batch, steps,
                  bench.optimizer, bench.learning_rate, metrics]
@@ -252,12 +257,22 @@ class Ddp(Side):
             environment = dict(
                 os.environ, RANK=str(rank), WORLD_SIZE=str(hosts),
                 MASTER_ADDR=cluster.address(0), MASTER_PORT=str(PORT),
-                GLOO_SOCKET_IFNAME="eth0", OMP_NUM_THREADS="1")
+                GLOO_SOCKET_IFNAME="eth0", OMP_NUM_THREADS="1",
+                **self.variables(bench))
             children.append(cluster.start(
                 rank, [*bench.prefix(rank), sys.executable, str(DDP),
                        *map(str, words)],
                 env=environment, stdout=log, stderr=subprocess.STDOUT))
         return children
+
+
+class CompiledDdp(Ddp):
+    """The same script, with partita_torch.compile around its wrapper."""
+
+    def variables(self, bench):
+        commands = bench.arguments.build.resolve() / "bin"
+        return {"COMPILES": "1", "PYTHONPATH": str(DDP.parents[1] / "python"),
+                "PATH": f"{commands}:{os.environ['PATH']}"}
 
 
 class Bench:
@@ -326,6 +341,8 @@ class Bench:
             fail("no configuration could be compiled: " +
                  "; ".join(f"{name}: {reason}" for name, _, reason in refused))
         if not self.arguments.without_pytorch:
+            if self.arguments.compile:
+                sides.append(CompiledDdp("partita_torch.compile"))
             sides.append(Ddp("PyTorch DDP", "reduced"))
         return sides, refused
 

@@ -8,7 +8,8 @@
 
 Started once per host by `bench cluster`, which gives RANK, WORLD_SIZE,
 MASTER_ADDR, MASTER_PORT and GLOO_SOCKET_IFNAME. Rank 0 writes a JSON line per
-step and evaluation, as the programs of Partita do.
+step and evaluation, as the programs of Partita do. With COMPILES=1, the wrapper
+goes through partita_torch.compile.
 
 usage: ddp.py NET DATA BATCH STEPS OPTIMIZER LR METRICS [TEST-DATA EVAL-EVERY]
 """
@@ -57,6 +58,9 @@ def main(net, data, batch, steps, optimizer, rate, metrics, test=None, every=0):
     x, y = load(data)
     module = torch.nn.parallel.DistributedDataParallel(
         cluster_nets.build(net))
+    if os.environ.get("COMPILES"):
+        import partita_torch
+        module = partita_torch.compile(module)
     optimizer = OPTIMIZERS[optimizer](module.parameters(), lr=float(rate))
     batches = len(x) // (batch * ranks)
     lines = []

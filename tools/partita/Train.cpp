@@ -310,11 +310,8 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
   }
   if (!model.module)
     return kFailure;
-  // The script of --commands sends the values that the model lacks.
   if (std::string absent = nn::describeAbsentValues(*model.module);
-      training.programFlags.find("--commands"))
-    llvm::erase(model.report.findings, absent);
-  else if (!absent.empty() && !training.programFlags.find("--weights"))
+      !absent.empty() && !training.programFlags.find("--weights"))
     return fail(line.operands[0] + ": " + absent);
   // These digests are part of the cache's key, and every compilation of the run
   // checks them before it writes weights.

@@ -64,9 +64,7 @@ void Job::openInputs(const std::string &serverName,
         entries, options.data, options.seed, serverName,
         /*hasOtherHosts=*/ranksOnMachine < program.ranks(),
         options.evaluates() || !options.predict.empty());
-  values.emplace(program, options.weights,
-                 options.commands.empty() ? needs
-                                          : std::not_fn(isSentByScript));
+  values.emplace(program, options.weights, needs);
   if (!checkpoints.resumed && values->chosenFile())
     options.data.trainedClasses = values->chosenFile()->metadata(kClassesNote);
   if (options.trains()) {
@@ -328,8 +326,7 @@ void Job::compareFiles(World &world) const {
       if (const DataSet *part = data->partFor(entry);
           part && part->isOnDisk && !part->dataset && !options.ownData)
         compareDataFiles(world, *part, budget);
-  if (options.commands.empty())
-    compareStartValues(world, program, *values, budget);
+  compareStartValues(world, program, *values, budget);
 }
 
 void Job::openTogether(World &world, const Launch &launch,

@@ -24,14 +24,6 @@
 
 namespace partita {
 
-/// True for the variables whose values the script sends under --commands, so
-/// that no file needs to have them. Weights that an export has frozen count as
-/// buffers.
-inline bool isSentByScript(const Variable &variable) {
-  return variable.role == Role::parameter || variable.role == Role::frozen ||
-         (variable.role == Role::buffer && !variable.isFolded);
-}
-
 /// The options and the open files of a run. It is filled before ranks start.
 class Job {
 public:

@@ -292,10 +292,6 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.text("--callback-dir", "DIR",
             "where the callback process finds its requests", o.callbackFolder,
             Path::outputDirectory);
-  line.text("--commands", "NAME",
-            "for partita_torch.compile: run steps on request from the script "
-            "at this socket, instead of the training loop",
-            o.commands);
   line.text("--save", "DIR",
             "write the parameters to DIR/parameters.safetensors", o.save,
             Path::outputDirectory)
@@ -394,8 +390,6 @@ static std::string epilogueOf(const Program &program) {
 }
 
 void partita::checkOptions(const Options &options) {
-  if (!options.commands.empty())
-    return;
   if (!options.data.path.empty() && options.data.synthetic)
     throw UsageError("--data and --synthetic exclude each other");
   if (options.ownData && options.data.synthetic)
@@ -525,41 +519,18 @@ static void checkAgainstProgram(const Options &options,
 
 /// Keeps how ranks start. The rest of a run's command line may stay, and has no
 /// effect: no file of the run is touched.
-static Options startOptionsOf(const Options &given) {
+static Options forSelfCheck(const Options &given) {
+  // Leaves time to name a stall within a minute.
+  constexpr double kWatchdog = 40;
   Options kept;
   kept.channel = given.channel;
   kept.threads = given.threads;
   kept.commThread = given.commThread;
   kept.weights = given.weights;
   kept.quiet = given.quiet;
-  kept.watchdog = given.watchdog;
-  return kept;
-}
-
-static Options forSelfCheck(const Options &given) {
-  // Leaves time to name a stall within a minute.
-  constexpr double kWatchdog = 40;
-  Options kept = startOptionsOf(given);
+  kept.watchdog =
+      given.watchdog == Options().watchdog ? kWatchdog : given.watchdog;
   kept.selfCheck = true;
-  if (given.watchdog == Options().watchdog)
-    kept.watchdog = kWatchdog;
-  return kept;
-}
-
-/// Keeps how ranks start and compute. The script has the data and the outputs.
-static Options forCommands(const Options &given, const Program &program) {
-  if (program.gossip)
-    throw UsageError("--commands needs one model, and gossip and DiLoCo train "
-                     "several; compile for an exact plan");
-  Options kept = startOptionsOf(given);
-  kept.commands = given.commands;
-  kept.seed = given.seed;
-  kept.graphs = given.graphs;
-  kept.checkKernels = given.checkKernels;
-  kept.autotune = given.autotune;
-  kept.debugCollectives = given.debugCollectives;
-  kept.certificate = given.certificate;
-  kept.status = given.status;
   return kept;
 }
 
@@ -588,10 +559,6 @@ Options partita::parseOptions(int argc, const char *const *argv,
   if (options.selfCheck) {
     checkAgainstProgram(options, program);
     return forSelfCheck(options);
-  }
-  if (!options.commands.empty()) {
-    checkAgainstProgram(options, program);
-    return forCommands(options, program);
   }
   for (const auto &[name, value] : outcome.given) {
     if (isRecipe(name))

@@ -95,10 +95,6 @@ struct Options {
   std::int64_t callbackEvery = 0;
   bool showsState() const { return asksAfterEpochs || callbackEvery > 0; }
 
-  /// A script listens at this socket, and asks for each step; see
-  /// CommandLoop.h.
-  std::string commands;
-
   std::string weights, optimizerState;
   std::string save;
   /// "on", "off" or "auto": whether files hold frozen weights that the model
@@ -147,7 +143,7 @@ struct Options {
   /// predict.
   bool trains() const {
     return epochs || steps || evaluatesRegularly() ||
-           (!eval && predict.empty() && !selfCheck && commands.empty());
+           (!eval && predict.empty() && !selfCheck);
   }
   /// Returns the seconds between checkpoints of which each takes `cost`
   /// seconds.

@@ -190,8 +190,7 @@ std::unique_ptr<Loader> DataStepRunner::makeLoader(const DataSet &data,
   };
   // A thread beside those that fill all cores gains only what a disk takes.
   // Where labels are counted, that thread does it.
-  const bool readsAhead =
-      !givenBatch && (job.overlaps || data.isOnDisk || data.order);
+  const bool readsAhead = job.overlaps || data.isOnDisk || data.order;
   return readsAny ? std::make_unique<Loader>(
                         feeds, rank.index, std::move(sequence),
                         readsAhead ? Reading::ahead : Reading::whenTaken)
@@ -234,8 +233,7 @@ Loader *DataStepRunner::trainingLoader() {
   firstLoadedStep = rank.stepIndex;
   const std::int64_t done = rank.stepIndex - 1;
   auto groupAt = [this, done](std::int64_t step) {
-    BatchShape shape = givenBatch ? BatchShape{givenBatch->entry}
-                                  : job.plan->shapeAfter(done + step);
+    BatchShape shape = job.plan->shapeAfter(done + step);
     return BatchGroup{shape.entry, runners[shape.entry].batches.count(),
                       std::move(shape.error), shape.rows, shape.cause};
   };
@@ -245,11 +243,10 @@ Loader *DataStepRunner::trainingLoader() {
     const Runner &runner = runners[group.entry];
     place = std::clamp<std::int64_t>(place + runner.batches.firstSample(batch),
                                      0, runner.program.globalBatch - 1);
-    return sampleAfter(done + step, place);
+    return job.plan->sampleAfter(done + step, place);
   };
-  loader = makeLoader(trainingData(),
-                      {givenBatch ? 1 : job.plan->last - done, groupAt, idOf,
-                       /*areSteps=*/true, slot()});
+  loader = makeLoader(job.training, {job.plan->last - done, groupAt, idOf,
+                                     /*areSteps=*/true, slot()});
   return loader.get();
 }
 
@@ -311,11 +308,11 @@ void DataStepRunner::loadWholeBatch(const Variable &variable) {
   Tile tile = tileOf(program, tensor, rank.index);
   std::vector<std::int64_t> ids(tile.size[0]);
   for (std::int64_t i = 0; i < tile.size[0]; ++i)
-    ids[i] = sampleAfter(rank.stepIndex - 1, tile.start[0] + i);
+    ids[i] = job.plan->sampleAfter(rank.stepIndex - 1, tile.start[0] + i);
   std::vector<std::byte> values(tile.elements() * sizeOf(tensor.type));
   try {
     RankLog::Doing doing(log, Activity::data);
-    const DataSet &data = *trainingData().partFor(entry());
+    const DataSet &data = *job.training.partFor(entry());
     for (std::size_t i = 0; i < program.inputs.size(); ++i)
       if (program.inputs[i].tensor.name == variable.batchOf)
         data.sources[i]->read(ids, tile, values.data());
@@ -361,22 +358,6 @@ std::optional<CausedError> DataStepRunner::issueStep() {
       gauge && usedAfterFirstStep == 0)
     usedAfterFirstStep = gauge->usedBytes();
   return hadFailed ? std::nullopt : readError;
-}
-
-void DataStepRunner::takeStepOn(const DataSet &batch) {
-  givenBatch = &batch;
-  select(batch.entry);
-  // The loader must not outlive the batch.
-  try {
-    if (std::optional<CausedError> error = issueStep())
-      throw CausedError(*error);
-    awaitStep();
-  } catch (...) {
-    dropLoader();
-    throw;
-  }
-  dropLoader();
-  givenBatch = nullptr;
 }
 
 void DataStepRunner::issue(const char *phase, std::int64_t number,

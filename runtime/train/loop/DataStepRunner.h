@@ -61,9 +61,6 @@ public:
   /// be read. The rank then takes part on zeros, because the others wait for
   /// it, and so it does in later steps until the loader is dropped.
   std::optional<CausedError> issueStep();
-  /// Takes step Rank::stepIndex on all samples of `batch`, in place of those of
-  /// the job's plan. Returns when its loss can be read.
-  void takeStepOn(const DataSet &batch);
 
   /// Returns when the loss of the issued steps can be read.
   void awaitStep();
@@ -127,13 +124,6 @@ private:
   void load(std::int64_t batch) override;
   /// Fills a variable that holds an input's samples of the whole step.
   void loadWholeBatch(const Variable &variable);
-  const DataSet &trainingData() const {
-    return givenBatch ? *givenBatch : job.training;
-  }
-  /// Returns the sample at a place of the step that follows `done` steps.
-  std::int64_t sampleAfter(std::int64_t done, std::int64_t place) const {
-    return givenBatch ? place : job.plan->sampleAfter(done, place);
-  }
   Loader *trainingLoader();
   /// Calls `take` with the training loader, and falls back to zeros.
   void takeOrZero(const std::function<void(Loader &)> &take);
@@ -150,8 +140,6 @@ private:
   double waited = 0, waitedForData = 0;
 
   std::int64_t firstLoadedStep = 0;
-  /// This is set during `takeStepOn`.
-  const DataSet *givenBatch = nullptr;
   std::unique_ptr<Loader> loader;
   /// Why the loader has failed, if it has.
   std::optional<CausedError> readError;

@@ -31,6 +31,7 @@ def environment(folder):
 
 def install():
     """Registers the kernels. Without them, tensors can only be copied."""
-    from . import kernels
+    from . import functions, kernels
 
     kernels.register()
+    functions.install()

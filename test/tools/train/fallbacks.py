@@ -10,8 +10,6 @@ The case `sweep` takes its seeds from $SEEDS, such as 0:20.
 """
 
 import json
-import contextlib
-import io
 import os
 import random
 import re
@@ -329,49 +327,6 @@ def python_entries():
         said = harness.tune("hub", *tuning.split(), *cuda.split())
         assert given_up(said) == [PEERS, GRAPHS], said
         assert metric("step", "model.run") == list(range(1, 13))
-
-
-def compiled_steps():
-    """A script's own loop gets the fallbacks until its first step is taken."""
-    import own_loops
-    import pytest
-    import torch
-
-    def script(decorate):
-        model = torch.nn.Sequential(
-            torch.nn.Conv2d(16, 16, 3, padding=1), torch.nn.Tanh()
-        )
-        optimizer = torch.optim.Adam(model.parameters(), 0.01, eps=1e-3)
-        train = own_loops.regression(model, optimizer)
-        step, seen = decorate(lambda x, y: (model(x).detach(), train(x, y))), []
-        for i in range(8):
-            seen.append(step(*torch.randn(2, 4, 16, 4, 4)))
-            if i == 5:
-                model[0].bias.data.zero_()
-        return seen, model, optimizer
-
-    cuda = dict(
-        target="cuda",
-        ranks=2,
-        precision="fp32",
-        watchdog=4,
-        overlap_steps="off",
-    )
-    for faults, lost in [
-        ({}, []),
-        ({"BROKEN": "nvls"}, [PEERS]),
-        ({"CRASH": "conv_filter_grad"}, [CUDNN]),
-    ]:
-        forget()
-        with (
-            playing(**faults),
-            contextlib.redirect_stdout(io.StringIO()) as said,
-        ):
-            own_loops.agrees(script, **cuda)
-        assert given_up(said.getvalue()) == lost, said.getvalue()
-    forget()
-    with playing(CRASH="a graph"), pytest.raises(RuntimeError, match="graphs"):
-        own_loops.agrees(script, **cuda)
 
 
 FAULTS = {

@@ -572,8 +572,7 @@ void Supervisor::compareWithPrediction(const std::string &metrics) const {
 
 int Supervisor::run() {
   int code = runWithRestarts();
-  // The script of --commands has the results.
-  if (!start.isAccepted() || code == kPaused || flags.find("--commands"))
+  if (!start.isAccepted() || code == kPaused)
     return code;
   std::optional<SavedWeights> result = findResult(training.runDirectory);
   bool isComplete =

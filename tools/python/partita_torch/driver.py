@@ -72,6 +72,7 @@ def run(
     *,
     text: str | None = None,
     variables: Mapping[str, str] | None = None,
+    shows_notes: bool = False,
 ) -> tuple[str, str]:
     """Runs partita or one of its programs in `folder`, with `text` as input.
 
@@ -83,14 +84,16 @@ def run(
             cwd=folder,
             env={**os.environ, **(variables or {}), **errors.variables},
             input=text,
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=None if shows_notes else subprocess.PIPE,
             encoding="utf-8",
             errors="replace",
             check=False,
         )
     if not done.returncode:
         return done.stdout, ""
-    fault = errors.text or done.stderr.strip() or f"exit code {done.returncode}"
+    said = (done.stderr or "").strip()
+    fault = errors.text or said or f"exit code {done.returncode}"
     return done.stdout, fault
 
 

@@ -1,6 +1,8 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""The trial `script` of `partita doctor --full`: train() beside a loop on cuda.
+"""The trial `script` of `partita doctor --full`.
+
+It sets compile() and train() beside a plain loop on cuda.
 
 Its arguments are a folder, the GPU's type of 16 bits, and the folder of the
 command partita.
@@ -17,6 +19,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 from torch.utils.data import DataLoader, TensorDataset
 
+from .compiled.interface import compile
 from .training.interface import train
 
 _TYPES = {"bf16": torch.bfloat16, "fp16": torch.float16}
@@ -33,8 +36,8 @@ def _weights_of(module: nn.Module) -> Tensor:
     return nn.utils.parameters_to_vector(module.parameters()).detach()
 
 
-def _compare(half: str) -> float:
-    """Returns how much the weights' change differs from that in the loop."""
+def _compare(half: str) -> dict[str, float]:
+    """Returns how much each call's change of the weights differs from the loop's."""
     torch.manual_seed(0)
     layers = nn.Linear(16, 32), nn.RMSNorm(32), nn.GELU(), nn.Linear(32, 16)
     module = nn.Sequential(*layers).cuda()
@@ -45,13 +48,19 @@ def _compare(half: str) -> float:
         x, y = (each.to("cuda", non_blocking=True) for each in batch)
         return functional.mse_loss(model(x), y)
 
-    twin, start = copy.deepcopy(module), _weights_of(module)
-    optimizer = _optimizer_of(twin)
-    for batch in loader:
-        optimizer.zero_grad()
-        torch.autograd.backward(loss_of(twin, batch))
-        optimizer.step()
+    def loop(model: nn.Module, precision: torch.dtype | None = None) -> Tensor:
+        optimizer = _optimizer_of(model)
+        for batch in loader:
+            optimizer.zero_grad()
+            with torch.autocast("cuda", precision, enabled=bool(precision)):
+                loss = loss_of(model, batch)
+            torch.autograd.backward(loss)
+            optimizer.step()
+        return _weights_of(model)
 
+    start, expected = _weights_of(module), loop(copy.deepcopy(module))
+    compiled = compile(copy.deepcopy(module), strict=True, cache_dir="cache")
+    found = {"compile": loop(compiled, _TYPES[half])}
     result = train(
         module,
         loader,
@@ -68,9 +77,9 @@ def _compare(half: str) -> float:
         sys.exit("error: the script has trained on the CPU")
     if not all(each.is_cuda for each in module.parameters()):
         sys.exit("error: a parameter has not returned to the GPU")
-    expected = _weights_of(twin)
-    difference = _weights_of(module) - expected
-    return float(difference.norm() / (expected - start).norm())
+    found["train"] = _weights_of(module)
+    change = (expected - start).norm()
+    return {k: float((x - expected).norm() / change) for k, x in found.items()}
 
 
 def _main(folder: str, half: str, commands: str) -> None:
@@ -81,17 +90,19 @@ def _main(folder: str, half: str, commands: str) -> None:
     os.makedirs(folder)
     os.chdir(folder)
     try:
-        error = _compare(half)
+        errors = _compare(half)
     except (ValueError, RuntimeError) as failure:
         print(f"error: {failure}", flush=True)
         raise
-    if not error <= _TOLERANCE:
-        sys.exit(
-            f"error: the weights' change differs from the loop's by {error:.1E} "
-            f"of it, expected at most {_TOLERANCE:.0E}"
-        )
+    for name, error in errors.items():
+        if not error <= _TOLERANCE:
+            sys.exit(
+                f"error: under {name}(), the weights' change differs from the "
+                f"loop's by {error:.1E} of it, expected at most {_TOLERANCE:.0E}"
+            )
+    worst = max(errors.values())
     print(
-        f"result: within {error:.0E} of a loop in PyTorch {torch.__version__}"
+        f"result: within {worst:.0E} of a loop in PyTorch {torch.__version__}"
     )
 
 

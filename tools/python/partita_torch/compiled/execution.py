@@ -1,119 +1,272 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Does the Python work of a call, just before and after the programs run.
+"""Runs the passes of one call, as a node of PyTorch's autograd graph.
 
-A compiled step has one *turn* for each update of weights: a subgraph with the
-program that runs it (runner.py). Before the programs run, this module computes
-the *feeds*, the tensors that they get in every call, and a *schedule* for each
-turn, with the learning rate and the other optimizer settings. Afterwards, it
-stores the results and advances the counters of optimizers and batch norms.
+A function is compiled for the outputs whose gradients its backward pass takes.
+A zero would not do for the others: it costs their whole backward pass, makes
+NaN of an infinite derivative, and gives zeros to weights whose gradient is None.
+So the forward pass guesses these outputs, as they were in the last call.
 
-Schedulers run in Python, in the order in which the step called them. One that
-precedes the last `optimizer.step` is *early*: it affects this call's settings,
-so it runs before the programs. The others are *late*, and run after them.
-
-`values` is the dict from which feeds and symbols take their values in one call.
-A *symbol* is the trace's placeholder for a Python number or for a result.
+The forward pass is repeated from the kept inputs and seed if the guess was
+wrong, or if an earlier backward pass has used up the saved values.
 """
 
-import collections
-from collections.abc import Hashable, Mapping
+import contextlib
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
 
-from torch import Tensor
-from torch.optim import Optimizer
+import torch
+from torch import Tensor, nn
 
-from ..exporting.torch_internals import foreach_add_
-from ..training.process import RunError
-from .effects import filled
-from .marks import Scheduling, Stepping
-from .recording import Recording
-from .runner import Answer, Schedule, Turn
-from .symbols import Values
+from ..errors import InputError
+from ..exporting.torch_internals import keeps_graph
+from .context import in_pytorch
+from .draws import GeneratorStates, draw_seed
+from .library import BrokenAssumptionError, Library, PassError, shaped_like
+from .recording import ROWS, output_name
+
+if TYPE_CHECKING:
+    from .variant import Variant
+
+Gradients = list[Tensor | None]
+
+
+class _Passes(torch.autograd.Function):  # type: ignore[misc]
+    @staticmethod
+    def forward(ctx: Any, execution: "Execution", *_: Tensor) -> Any:
+        outputs, saved = execution.forward()
+        # Autograd checks that no weight changes, and checkpoints drop the block.
+        ctx.save_for_backward(*saved)
+        ctx.execution = execution
+        ctx.set_materialize_grads(False)
+        reached = execution.recording.reached
+        ctx.mark_non_differentiable(
+            *(x for x, y in zip(outputs, reached, strict=True) if not y)
+        )
+        return tuple(outputs)
+
+    @staticmethod
+    def backward(ctx: Any, *incoming: Tensor | None) -> Any:
+        saved = ctx.saved_tensors
+        execution = ctx.execution
+        if not keeps_graph():
+            del ctx.execution
+        if torch.is_grad_enabled():
+            return None, *execution.differentiate_eagerly(incoming)
+        return None, *execution.backward(saved, incoming)
 
 
 class Execution:
-    def __init__(self, recording: Recording, turns: list[Turn]) -> None:
-        self._recording, self._turns = recording, turns
-        events = recording.marks.events
-        last = max(
-            (i for i, x in enumerate(events) if isinstance(x, Stepping)),
-            default=-1,
+    """One call of a variant, from its forward pass to its last backward pass."""
+
+    def __init__(
+        self,
+        variant: "Variant",
+        module: nn.Module,
+        forward: Callable[..., Any],
+        inputs: Sequence[Tensor],
+    ) -> None:
+        """`inputs` are the first group of operands."""
+        self.variant, self._module, self._forward = variant, module, forward
+        recording = self.recording = variant.recording
+        device = recording.settings.device
+        self.generators = GeneratorStates(
+            [x.generator for x in recording.draws]
         )
-        self._early, self._late = events[: last + 1], events[last + 1 :]
-        # The turn to which each call of `optimizer.step` belongs, in order.
-        self._trainers = [
-            x for x in turns if x.part.update for _ in x.part.update.optimizers
+        self.operands = [
+            *inputs,
+            *recording.loose,
+            *(x.draw() for x in recording.draws),
+            *(x.table[x.key] for x in recording.slots),
+        ]
+        self.seed = draw_seed(device) if variant.graph.draws else 0
+        self._library = variant.library_for(variant.wanted)
+
+    def run(self) -> Sequence[Tensor]:
+        """Returns the outputs, with their gradient function."""
+        if not self.variant.trained:
+            return self.forward()[0]
+        trained = (self.operands[i] for i in self.variant.trained)
+        outputs: Sequence[Tensor] = _Passes.apply(self, *trained)
+        return outputs
+
+    def _run_forward(
+        self, library: Library, operands: Sequence[Tensor]
+    ) -> tuple[dict[str, Tensor], list[Tensor]]:
+        given = dict(zip(self.recording.operand_names, operands, strict=True))
+        given[ROWS] = self.variant.rows
+        written = {
+            self.recording.operand_names[i]
+            for i in self.variant.changed_by(library)
+        }
+        return library.forward(given, written, self.seed)
+
+    def forward(self) -> tuple[list[Tensor], list[Tensor]]:
+        """Returns the outputs, and what `backward` needs back."""
+        recording, library, operands = (
+            self.recording,
+            self._library,
+            self.operands,
+        )
+        may_break = self.variant.graph.has_assumptions
+        changed = self.variant.changed_by(library)
+        # A batch norm that trains does not read its running statistics.
+        kept = [
+            *(changed if may_break else recording.written),
+            *recording.rewrites,
+        ]
+        self._before = {i: operands[i].detach().clone() for i in kept}
+        self._versions = {
+            i: x._version
+            for i, x in enumerate(operands[: recording.first_slot])
+            if i not in self._before and not x.is_inference()
+        }
+        try:
+            outputs, blocks = self._run_forward(library, operands)
+            if may_break and recording.settings.device.type == "cuda":
+                library.synchronize()
+        except (BrokenAssumptionError, PassError):
+            for index, values in self._before.items():
+                operands[index].data.copy_(values)
+            raise
+        results = [
+            shaped_like(outputs[output_name(i)], form)
+            if form.shape.numel()
+            else torch.empty(
+                form.shape, dtype=form.dtype, device=recording.settings.device
+            )
+            for i, form in enumerate(recording.outputs)
+        ]
+        self._ranks, self._is_used_up = len(blocks), False
+        return results, [
+            *blocks,
+            *(operands[i] for i in self.variant.read_again_by(library)),
         ]
 
-    def feeds_in(self, values: dict[Hashable, object]) -> dict[str, Tensor]:
-        """Draws the random numbers into `values`, and returns all feeds."""
-        values |= {
-            ("draw", i): draw() for i, draw in enumerate(self._recording.draws)
-        }
-        return {
-            each.name: each.source(values) for each in self._recording.feeds
-        }
-
-    def schedules(
-        self, values: Values, steps_schedulers: bool = True
-    ) -> list[Schedule]:
-        """Returns each turn's schedule, and steps the early schedulers."""
-        rows: list[Schedule] = [{} for _ in self._turns]
-        trainers = iter(self._trainers)
-        steps: collections.Counter[Optimizer] = collections.Counter()
-        for each in self._early:
-            if isinstance(each, Stepping):
-                turn = next(trainers)
-                assert turn.optimizers
-                changes = (
-                    filled(each.changes, values)
-                    if any(each.changes)
-                    else each.changes
+    def _operands_as_before(self) -> list[Tensor]:
+        """Returns operands on which the forward pass may run again."""
+        operands = list(self.operands)
+        for index, version in self._versions.items():
+            if operands[index]._version != version:
+                raise RuntimeError(
+                    f"the input '{self.recording.operand_names[index]}' of a "
+                    "compiled "
+                    "module has been modified by an in-place operation, and "
+                    "this "
+                    "backward pass needs it; give the module a clone"
                 )
-                rows[turn.index] |= turn.optimizers.row_of(
-                    each.optimizer, changes, steps[each.optimizer]
-                )
-                steps[each.optimizer] += 1
-            elif steps_schedulers:
-                _call(each, values)
-        return rows
-
-    def accept(
-        self,
-        answer: Answer,
-        fed: Mapping[str, Tensor],
-        values: dict[Hashable, object],
-    ) -> None:
-        """Adds the programs' results to `values`, and advances the counters.
-
-        Also copies written feeds back to the script's tensors. Finally raises
-        RunError if the batch has broken an assumption, that is, if a branch on
-        a tensor's value would have gone another way than in the trace.
-        """
-        device = self._recording.device
-        for name, each in answer.written.items():
-            fed[name].data.copy_(each)
-        values |= {name: x.to(device) for name, x in answer.results.items()}
-        for turn in self._turns:
-            if turn.optimizers and turn.index not in answer.skipped:
-                turn.optimizers.count()
-            if turn.part.update and turn.part.update.clipping:
-                values[turn.part.update.clipping] = answer.norms[turn.index].to(
-                    device
-                )
-        if counters := self._recording.counters:
-            foreach_add_(counters, 1)
-        if answer.broken:
-            raise RunError(
-                f"{answer.broken}. The weights have taken this step as if the assumption held"
+        for index in {
+            *self.variant.changed_by(self._library),
+            *self._before,
+            *self.recording.counters,
+        }:
+            operands[index] = (
+                self._before.get(index, operands[index]).detach().clone()
             )
+        return operands
 
-    def step_late_schedulers(self, values: Values) -> None:
-        for each in self._late:
-            _call(each, values)
+    def _library_for_backward(
+        self, wanted: frozenset[int], blocks: Sequence[Tensor]
+    ) -> Library:
+        return self.variant.library_for(self.variant.expect(wanted))
 
+    def backward(
+        self, saved: Sequence[Tensor], incoming: Sequence[Tensor | None]
+    ) -> Gradients:
+        """Returns a gradient or None for each trained operand."""
+        variant, recording = self.variant, self.recording
+        given = {
+            i: x
+            for i, x in enumerate(incoming)
+            if x is not None and recording.reached[i]
+        }
+        reached = frozenset().union(*(recording.reached[i] for i in given))
+        if not given:
+            return [None] * len(variant.trained)
+        operands, blocks = list(self.operands), saved[: self._ranks]
+        for index, each in zip(
+            variant.read_again_by(self._library),
+            saved[self._ranks :],
+            strict=True,
+        ):
+            operands[index] = each
+        library = self._library_for_backward(frozenset(given), blocks)
+        if self._is_used_up or not library.has_saved_in(blocks):
+            operands = self._operands_as_before()
+            blocks = self._run_forward(library, operands)[1]
+        self._is_used_up = True
+        names = recording.operand_names
+        found = library.backward(
+            blocks,
+            dict(zip(names, operands, strict=True)),
+            {output_name(i): x for i, x in given.items()},
+            self.seed,
+        )
 
-def _call(event: Stepping | Scheduling, values: Values) -> None:
-    assert isinstance(event, Scheduling)
-    args, kwargs = filled(event.arguments, values)
-    event.method(*args, **kwargs)
+        def gradient_of(index: int) -> Tensor:
+            operand, gradient = operands[index], found.pop(names[index], None)
+            # The compiler knows that a step function has the derivative 0.
+            if gradient is None:
+                return torch.zeros_like(operand)
+            return shaped_like(gradient, operand).to(operand.device)
+
+        return [
+            gradient_of(i) if i in reached else None for i in variant.trained
+        ]
+
+    def differentiate_eagerly(
+        self, incoming: Sequence[Tensor | None]
+    ) -> Gradients:
+        """Lets PyTorch take a backward pass that is to be differentiated again."""
+        variant = self.variant
+        name = self._module._get_name()
+        causes = {
+            "has dropout": variant.graph.draws,
+            "writes its arguments": self.recording.rewrites,
+            "has changed since its call": variant.guard.changes(),
+        }
+        if cause := next(filter(causes.get, causes), ""):
+            raise InputError(
+                f"a gradient with create_graph=True passes through {name}, "
+                "which "
+                f"{cause}, so that PyTorch cannot repeat the compiled call; "
+                "leave "
+                "this module uncompiled"
+            )
+        variant.needs_pytorch = True
+        operands = self._operands_as_before()
+        # A view of its own keeps an operand's gradient from counting the paths
+        # through the other operands.
+        views: dict[int, Tensor] = {}
+        for index in variant.trained:
+            real, values = self.operands[index], operands[index]
+            views[id(real)] = (
+                real.view_as(real)
+                if values is real
+                else values + (real - real.detach())
+            )
+        operands = [
+            views.get(id(x), y)
+            for x, y in zip(self.operands, operands, strict=True)
+        ]
+        with contextlib.ExitStack() as undo:
+            undo.enter_context(in_pytorch())
+            undo.enter_context(self.generators.repeated())
+            outputs = undo.enter_context(
+                self.recording.eagerly(self._module, self._forward, operands)
+            )
+            pairs = [
+                (x, y)
+                for x, y in zip(outputs, incoming, strict=True)
+                if y is not None
+            ]
+            sources = [operands[i] for i in variant.trained]
+            return list(
+                torch.autograd.grad(
+                    [x for x, _ in pairs],
+                    sources,
+                    [y for _, y in pairs],
+                    create_graph=True,
+                    allow_unused=True,
+                )
+            )

@@ -1,142 +1,176 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Defines `CompiledStep`, the callable that `partita_torch.compile` returns.
+"""Compiles a traced graph to a function, with `partita compile --function`."""
 
-The *step* is the function that it wraps, and the *programs* are the executables
-compiled from the step. Each call does the following:
-
-1. It finds or compiles the *variant*, the form of the step that matches the
-   present shapes, modes and Python values (compilation.py).
-2. It computes the *feeds*, the tensors that the programs get in every call, and
-   the optimizers' settings (execution.py).
-3. It runs the programs (runner.py). Under DistributedDataParallel (DDP), it
-   first waits for the calls in the other processes (joint_calls.py).
-4. It repeats the step's Python side effects, and returns the step's result.
-"""
-
-import contextlib
+import dataclasses
 import functools
-import signal
-import threading
-import types
-from collections.abc import Callable, Iterator, Mapping
+import re
+import tempfile
+import weakref
+from collections.abc import Collection, Mapping
+from pathlib import Path
 from typing import Any
 
+import onnx_ir as ir
 import torch
 
-from ..exporting.torch_internals import DisableTorchFunction
-from . import residence
-from .arguments import Arguments
-from .compilation import NESTING, Variants
-from .joint_calls import JointCalls
-from .residence import Fetches
+from .. import driver
+from ..digests import digest_of
+from ..errors import InputError
+from ..exporting.nodes import FX_NODE, named_node, scopes_of
+from ..exporting.onnx.evaluation import is_draw
+from ..exporting.onnx.stored_state import save
+from ..rehearsal.editing import Editor
+from ..rehearsal.fixed_draws import fix_draws
+from .library import Library
+from .peers import Peers
 
-# A fetch copies tensors from a program back to the script. If the script
-# fetches before this many calls in a row, a note tells the user the cost.
-_FREQUENT_FETCHES = 20
-
-
-@contextlib.contextmanager
-def _uninterrupted() -> Iterator[None]:
-    """Defers Ctrl-C until the block ends. A second Ctrl-C acts at once."""
-    before = signal.getsignal(signal.SIGINT)
-    if (
-        threading.current_thread() is not threading.main_thread()
-        or not callable(before)
-    ):
-        yield
-        return
-    pending: list[Any] = []
-
-    def defer(*arguments: Any) -> None:
-        if pending:
-            before(*pending.pop())
-        pending.append(arguments)
-
-    signal.signal(signal.SIGINT, defer)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)
-        if pending:
-            before(*pending[0])
+# The importer takes an Identity node with this origin for `detach`.
+_DETACH = (
+    "%stop = call_function[target=torch.ops.aten.detach.default](args = ())"
+)
 
 
-class CompiledStep:
-    """Wraps a step function, and is called with the same arguments."""
+@dataclasses.dataclass(frozen=True)
+class Graph:
+    """A model without the values of its weights, and what it is compiled with."""
 
-    __wrapped__: Callable[..., Any]
+    model: ir.Model
+    flags: Mapping[str, Any]
+    device: torch.device
+    threads: int | None
+    # A joint function has a rank in each of these processes, and a machine file.
+    peers: Peers | None = None
+    machine: str | None = None
+
+    @functools.cached_property
+    def digest(self) -> str:
+        """Leaves out the tracer's names, which count the dead nodes too."""
+        graph = self.model.graph
+        parts: list[Any] = [repr((self.flags, self.device, self.threads))]
+        numbers: dict[ir.Value | None, int] = {None: -1}
+        for value in (*graph.inputs, *graph.initializers.values()):
+            numbers[value] = len(numbers)
+            parts.append(repr((value.name, value.type, value.shape)))
+            if value.const_value is not None:
+                parts.append(value.const_value.tobytes())
+        for node in graph:
+            notes = dict(node.metadata_props)
+            origin = re.sub(r"%\w+|num_users=\d+", "", notes.get(FX_NODE, ""))
+            own = {k: x for k, x in notes.items() if k.startswith("partita.")}
+            inputs = [numbers[x] for x in node.inputs]
+            parts.append(
+                repr(
+                    (node.op_identifier(), inputs, origin, own, scopes_of(node))
+                )
+            )
+            parts += (
+                ir.to_proto(x).SerializeToString()
+                for x in node.attributes.values()
+            )
+            for value in node.outputs:
+                numbers[value] = len(numbers)
+        outputs = [(x.name, numbers[x]) for x in graph.outputs]
+        return digest_of([*parts, repr((outputs, self.model.metadata_props))])
+
+    @functools.cached_property
+    def operators(self) -> list[str]:
+        return [x.op_type for x in self.model.graph.all_nodes()]
+
+    @functools.cached_property
+    def draws(self) -> bool:
+        """True if the function draws random numbers by itself."""
+        nodes = self.model.graph.all_nodes()
+        return any(is_draw(x) or x.op_type == "Dropout" for x in nodes)
+
+    @functools.cached_property
+    def has_assumptions(self) -> bool:
+        return "Assume" in self.operators
+
+    def with_fixed_draws(self) -> "Graph":
+        model = self.model.clone()
+        fix_draws(Editor(model.graph))
+        return dataclasses.replace(self, model=model)
+
+
+class Function:
+    """A graph, compiled for the gradients of some of its outputs."""
 
     def __init__(
-        self,
-        function: Callable[..., Any],
-        options: Mapping[str, Any],
-        rehearses: bool,
-        max_compilations: int,
+        self, graph: Graph, detached: Collection[str], sources: str
     ) -> None:
-        functools.update_wrapper(self, function, updated=())
-        self._own = Variants(function, options, rehearses, max_compilations)
-        # Under DDP, process 0 also has variants for the batch of all processes.
-        self._whole = Variants(function, options, rehearses, max_compilations)
-        self._joint = JointCalls(function, self._whole)
-        self._calls = self._fetches_in_a_row = 0
-        self._fetch_seconds = 0.0
+        """`sources` is the value of --gradients."""
+        self._graph, self._detached, self._sources = graph, detached, sources
+        self._library: Library | None = None
 
-    @property
-    def compilations(self) -> int:
-        """How many variants have needed new code so far."""
-        return self._own.compilations + self._whole.compilations
-
-    def __get__(self, owner: Any, _class: Any = None) -> Any:
-        return self if owner is None else types.MethodType(self, owner)
-
-    def __deepcopy__(self, _memo: Any) -> "CompiledStep":
-        return self
+    def open(self) -> Library:
+        if not (self._library and self._library.is_open):
+            with tempfile.TemporaryDirectory(
+                prefix="partita-module-"
+            ) as folder:
+                self._library = self._build(Path(folder))
+        return self._library
 
     def close(self) -> None:
-        """Copies trained values back, and ends the programs to free devices.
+        if self._library:
+            self._library.close()
 
-        A later call starts the programs again.
-        """
-        with residence.LOCK, DisableTorchFunction():
-            self._own.close()
-            self._whole.close()
+    def _model(self) -> ir.Model:
+        model = self._graph.model.clone()
+        for i, value in enumerate(model.graph.outputs):
+            if (name := str(value.name)) in self._detached:
+                value.name = f"{name}.attached"
+                stop = named_node(name, "Identity", value)
+                stop.metadata_props[FX_NODE] = _DETACH
+                stop.outputs[0].type, stop.outputs[0].shape = (
+                    value.type,
+                    value.shape,
+                )
+                model.graph.append(stop)
+                model.graph.outputs[i] = stop.outputs[0]
+        return model
 
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        if NESTING.is_compiling:
-            return self.__wrapped__(*args, **kwargs)
-        arguments = Arguments(self.__wrapped__, args, kwargs)
-        with residence.LOCK, torch.inference_mode(False):
-            self._note_fetches()
-            variant = self._own.find(arguments)
-            execution = variant.execution
-            with DisableTorchFunction(), torch.no_grad():
-                variant.check_gradients()
-                values = variant.values_of(arguments)
-                fed = execution.feeds_in(values)
-            run = (
-                self._joint.meet(variant, arguments, fed)
-                if variant.is_share
-                else variant.runner.run
-            )
-            with DisableTorchFunction(), torch.no_grad(), _uninterrupted():
-                self._calls += 1
-                answer = run(fed, execution.schedules(values), self._calls)
-                execution.accept(answer, fed, values)
-                return variant.finish(values)
+    def _build(self, folder: Path) -> Library:
+        graph, file = self._graph, folder / "module.onnx"
+        save(self._model(), file)
+        output = folder / "module.so"
+        words = ["compile", file, "-o", output, "--function", "--no-strict"]
+        # The graph has each layer in the mode that the module has it in.
+        words += ["--function-mode=training", f"--gradients={self._sources}"]
+        # Ranks that share a memory can each take their rows where they lie.
+        layout = "rows" if graph.device.type == "cpu" else "first"
+        weights = "replicated" if graph.peers else layout
+        words += [f"--weights-layout={weights}", f"--data-layout={layout}"]
+        flags = dict(graph.flags)
+        if graph.machine and "machine" not in flags:
+            flags["machine"] = folder / "machine.yaml"
+            flags["machine"].write_text(graph.machine)
+        is_watched = any(
+            x.startswith(("mlir_", "debug_", "verbose", "save_")) for x in flags
+        )
+        words += [] if is_watched else ["--cached"]
+        fault = driver.run(
+            driver.command_line(words, flags),
+            text=driver.config_text(flags),
+            shows_notes=is_watched,
+        )[1]
+        # Opening waits for all processes.
+        if graph.peers and not graph.peers.agree("a build", not fault)[0]:
+            fault = fault or "another process cannot compile the module"
+        if fault:
+            raise InputError(fault.replace(f"{folder}/", ""))
+        return Library(output, graph.device, graph.threads, graph.peers)
 
-    def _note_fetches(self) -> None:
-        """Prints a note if the script keeps fetching tensors between calls."""
-        seconds, first = Fetches.take()
-        self._fetches_in_a_row = self._fetches_in_a_row + 1 if first else 0
-        self._fetch_seconds = self._fetch_seconds + seconds if first else 0
-        if (
-            self._fetches_in_a_row == _FREQUENT_FETCHES
-            and first not in Fetches.told
-        ):
-            Fetches.told.add(first)
-            self._own.say(
-                f"note: between its steps, the script keeps fetching {first}. That "
-                f"takes {1e3 * self._fetch_seconds / _FREQUENT_FETCHES:.3g} ms for each "
-                "step; do it less often, or inside the compiled function"
-            )
+
+# Equal layers and copies of a model share their functions.
+_KNOWN: weakref.WeakValueDictionary[Any, Function] = (
+    weakref.WeakValueDictionary()
+)
+
+
+def function_for(
+    graph: Graph, detached: frozenset[str], sources: str
+) -> Function:
+    """The result is compiled when it is opened."""
+    key = graph.digest, graph.peers, detached, sources
+    return _KNOWN.setdefault(key, Function(graph, detached, sources))

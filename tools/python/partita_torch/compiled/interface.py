@@ -1,92 +1,108 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Defines `partita_torch.compile`, which checks options and wraps the step.
-
-Nothing is traced or compiled until the wrapper, a `CompiledStep`, is called.
-"""
+"""Defines `partita_torch.compile`. Nothing is compiled until a module is called."""
 
 import functools
+import types
 from collections.abc import Callable
 from typing import Any
 
-from .. import driver
-from ..errors import InputError
-from ..training.interface import has_replicas
-from .function import CompiledStep
+from torch import nn
 
-# `compile` accepts these groups of `partita train` options, and the single
-# options in _FURTHER. They say how and where a step is computed. The other
-# options configure the training loop, which here is the script's own code.
-_GROUPS = {
-    "communication",
-    "hosts",
-    "inspecting the compiler",
-    "memory",
-    "parallel execution",
-    "pipeline parallelism",
-    "ranks",
-    "search",
-    "target",
-}
-_FURTHER = """attention batch_norm cache_dir comm_precision debug_collectives
-    frozen_type fuse_layers loss_scale max_restarts precision processes quiet
-    seed state_type strict watchdog"""
+from ..errors import InputError
+from ..exporting.torch_internals import require_internals
+from .compiler import Compiler
+from .interception import Marker, compiling_modules
+from .options import Options
+
+
+class CompiledStep:
+    """Wraps a function, and compiles the outermost modules that it calls."""
+
+    __wrapped__: Callable[..., Any]
+
+    def __init__(
+        self, function: Callable[..., Any], compiler: Compiler
+    ) -> None:
+        functools.update_wrapper(self, function, updated=())
+        self._compiler = compiler
+
+    @property
+    def compilations(self) -> int:
+        """How many functions the step's modules have needed so far."""
+        return self._compiler.compilations
+
+    def close(self) -> None:
+        """Frees the functions' threads and memory, until the next call."""
+        self._compiler.close()
+
+    def __get__(self, owner: Any, _class: Any = None) -> Any:
+        return self if owner is None else types.MethodType(self, owner)
+
+    def __deepcopy__(self, _memo: Any) -> "CompiledStep":
+        return self
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        with compiling_modules(self._compiler):
+            return self.__wrapped__(*args, **kwargs)
 
 
 def compile(
-    function: Callable[..., Any] | None = None,
+    function: nn.Module | Callable[..., Any] | None = None,
     *,
     rehearse: bool = True,
     max_compilations: int = 16,
+    strict: bool | None = None,
     **options: Any,
 ) -> Any:
-    """Compiles a function that takes one training step, or that only computes.
+    """Compiles the forward and backward passes of a module.
 
-    The function may call `zero_grad`, `backward`, `clip_grad_norm_` and the
-    `step` of optimizers and schedulers, also through a GradScaler or Accelerate.
-    The rest of the script stays as it is: outside the function, its modules and
-    optimizers always have their present values.
-
-    The first call traces and compiles the function. So does a later call with
-    other shapes, modes or settings, which it announces. The result has a method
-    `close`, which ends its programs and frees their devices.
+    The passes run in this process, on the script's own tensors. The loss, the
+    optimizer and the loop stay PyTorch's, and so does a wrapper such as DDP.
+    The first call of a module traces and compiles it. So does a later call with
+    other shapes, modes or settings.
 
     Args:
-        function: It takes tensors, arrays, numbers and other objects, also in
-            tuples, lists, dicts and dataclasses, and returns tensors and numbers
-            in the same way. Without it, the result is a decorator.
+        function: A module, which is returned itself. Or a function, such as a
+            training step: the result runs it in Python, and compiles the
+            outermost modules that it calls. That result has the number
+            `compilations`, and a method `close` that frees their memory.
+            Without this argument, the result is a decorator.
         rehearse: False skips the comparison of the first call with eager PyTorch.
-        max_compilations: A call that needs more compilations than this is refused.
-        options: The flags of `partita train` for plans and devices, with
-            underscores: `ranks=2`, `layout="fsdp=4"`, `precision="bf16"`.
+        max_compilations: The limit for each module. Further kinds of calls run
+            in PyTorch, with a warning.
+        strict: True refuses what cannot be compiled, instead of leaving it to
+            PyTorch with a warning. It is the default with a plan, as of `ranks=2`.
+        options: The flags of `partita compile` for plans and kernels, with
+            underscores: `ranks=2`, `layout="tp=4"`, `precision="bf16"`.
 
     Raises:
-        InputError: An option cannot be used. A call raises this for a step that
-            cannot be compiled, and then has changed nothing. It raises a
-            RuntimeError if a rank fails.
+        InputError: An option cannot be used. Under `strict`, a call raises this
+            if it cannot be compiled, and then has changed nothing.
     """
     if function is None:
         return functools.partial(
             compile,
             rehearse=rehearse,
             max_compilations=max_compilations,
+            strict=strict,
             **options,
         )
-    if not callable(function) or hasattr(function, "named_parameters"):
+    if not callable(function):
         raise InputError(
-            f"compile() got a {type(function).__name__}, expected the function "
-            "that takes a step; for a module alone, pass lambda x: module(x)"
+            f"compile() got a {type(function).__name__}, expected a module or "
+            "a function"
         )
-    resolved = driver.resolve(options, evaluates=False, caller="compile")
-    for key in resolved.values:
-        if resolved.groups[key] not in _GROUPS and key not in _FURTHER.split():
+    require_internals()
+    compiler = Compiler(Options.of(options, rehearse, max_compilations, strict))
+    if not isinstance(function, nn.Module):
+        return CompiledStep(function, compiler)
+    for layer in function.modules():
+        if isinstance(layer, nn.DataParallel) and len(layer.device_ids) > 1:
             raise InputError(
-                f"{key}= is for train(); with compile(), the script's own code "
-                "has the data, the optimizer, the logs and the checkpoints"
+                "DataParallel copies the module in each call; compile its "
+                ".module with ranks="
             )
-    if has_replicas(resolved.values):
-        raise InputError(
-            "gossip and DiLoCo train several replicas, and the script has one "
-            "model; use train(), or an exact plan"
-        )
-    return CompiledStep(function, resolved.values, rehearse, max_compilations)
+    for layer in function.modules():
+        Marker(layer, compiler)
+    return function

@@ -2,20 +2,18 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Finds the Python values that a trace has read, and notices when they change.
 
-A trace treats the Python values that the step reads as constants, so it can be
+A trace treats the Python values that `forward` reads as constants, so it can be
 reused only while they stay the same. Three classes check that:
 
-- `Reach` walks everything that the step can reach through its closure, its
-  globals, its arguments and their attributes. Each variable, attribute or item
-  on the way is a *place*.
+- `Reach` walks everything that a module can reach through its attributes, its
+  closures and its globals. Each variable, attribute or item is a *place*.
 - `Names` collects the names in all code that runs during the trace. An
   attribute counts as read only if its name is among them.
 - `Guard` saves the values in the places that count as read, and compares them
   before each call.
 
-For example, if the step reads `trainer.temperature`, a new temperature causes a
-new trace. A change of `trainer.history`, which only the outer loop names, does
-not.
+For example, if `forward` reads `self.temperature`, a new temperature causes a
+new trace. A change of `self.history`, which only the loop names, does not.
 """
 
 import contextlib
@@ -26,61 +24,70 @@ import types
 from collections.abc import Callable, Container, Hashable, Iterator, Mapping
 from typing import Any
 
+import numpy as np
 import torch
 
-from ..exporting.snapshot import ABSENT, Holder, Snapshot, is_plain, is_same
+from ..digests import digest_of
+from ..exporting.snapshot import (
+    ABSENT,
+    Holder,
+    Snapshot,
+    is_plain,
+    is_same,
+    is_users_source,
+)
 from ..exporting.source_lines import is_of_model, is_users
-from .arguments import kind_of
+from ..workers.readers import MOST_ITEMS
 
 _OF_LAYERS = f"{torch.nn.__path__[0]}/"
-# These attributes of modules always count as read. The code that reads them in
-# eager PyTorch is replaced by the tracer, so `Names` would miss them.
-_OF_MODULES = """_backward_hooks _buffers _forward_hooks _forward_pre_hooks
-    _modules _parameters forward"""
+HOOKS = (
+    "_backward_hooks",
+    "_backward_pre_hooks",
+    "_forward_hooks",
+    "_forward_pre_hooks",
+)
+# The tracer replaces the code that reads these, so `Names` would miss them.
+_OF_MODULES = "_buffers", "_modules", "_parameters", "forward", *HOOKS
+
+
+def digest_of_array(array: np.ndarray[Any, Any]) -> str:
+    data = repr(array.tolist()) if array.dtype.hasobject else array.tobytes()
+    return digest_of([repr((array.dtype, array.shape)), data])
 
 
 class Names:
-    """Collects the names of the attributes that a step may have read.
+    """Collects the names of the attributes that `forward` may have read."""
 
-    Attributes:
-        all: The names in the user's code, in libraries and in torch.nn.
-        of_user: The names in the user's own code. If they include `vars` or
-            `__dict__`, every attribute counts as read.
-    """
-
-    def __init__(self, builtins: Mapping[str, Any]) -> None:
-        """While collecting, `builtins` shadow Python's in the user's code."""
-        self._builtins = {**builtins, "getattr": self._getattr}
+    def __init__(self) -> None:
+        self._all = set(_OF_MODULES)
+        self._reads_all = False
         self._code: set[types.CodeType] = set()
-        self._added: list[tuple[dict[str, Any], str]] = []
+        # These globals of the user's have `_getattr` in place of the builtin.
+        self._scopes: list[dict[str, Any]] = []
         self._outer: Any = None
-        self.all = set(_OF_MODULES.split())
-        self.of_user: set[str] = set()
 
     def __contains__(self, name: object) -> bool:
-        return name in self.all or not self.of_user.isdisjoint(
-            ("vars", "__dict__")
-        )
+        return self._reads_all or name in self._all
 
     def _getattr(self, owner: Any, name: str, *default: Any) -> Any:
-        self.all.add(name)
+        self._all.add(name)
         return getattr(owner, name, *default)
 
     def _on_call(self, frame: types.FrameType, event: str, value: Any) -> Any:
         if (code := frame.f_code) not in self._code:
             self._code.add(code)
-            file = code.co_filename
+            file, names = code.co_filename, set(code.co_names)
             if is_of_model(file) or file.startswith(_OF_LAYERS):
                 texts = (x for x in code.co_consts if isinstance(x, str))
-                self.all.update(code.co_names, texts, [code.co_name])
+                self._all.update(names, texts, [code.co_name])
             if is_users(file):
-                self.of_user.update(code.co_names)
-                for name in (
-                    self._builtins.keys()
-                    & code.co_names - frame.f_globals.keys()
-                ):
-                    frame.f_globals[name] = self._builtins[name]
-                    self._added.append((frame.f_globals, name))
+                self._reads_all |= not names.isdisjoint(("vars", "__dict__"))
+            if (
+                is_of_model(file)
+                and "getattr" in names - frame.f_globals.keys()
+            ):
+                frame.f_globals["getattr"] = self._getattr
+                self._scopes.append(frame.f_globals)
         return self._outer(frame, event, value) if self._outer else None
 
     @contextlib.contextmanager
@@ -91,9 +98,8 @@ class Names:
             yield
         finally:
             sys.settrace(self._outer)
-            while self._added:
-                scope, name = self._added.pop()
-                del scope[name]
+            while self._scopes:
+                del self._scopes.pop()["getattr"]
 
     @contextlib.contextmanager
     def pausing(self) -> Iterator[None]:
@@ -114,27 +120,22 @@ class Place:
     """A variable, an attribute or an item.
 
     `holder` reads and writes the container, object or scope in which the place
-    has this `key`. `path` names the place as Python code, such as `trainer.lr`.
+    has this `key`. `path` names it as Python code, such as `self.scale`.
     """
 
     holder: Holder
     key: Any
     path: str
-    # The place that holds the container or object to which this place belongs.
-    outer: "Place | None" = None
+    # This is equal for the same place in different walks.
+    identity: tuple[Hashable, Any]
+    # True for a parameter, a buffer or a submodule.
+    is_registered: bool
 
     @property
-    def identity(self) -> Hashable:
-        """A key that identifies this place across traces.
-
-        Globals and closure variables are identified by name alone, so two of
-        them may have the same identity.
-        """
-        return "place", id(self.holder.table), self.key
-
-    @property
-    def is_assignable(self) -> bool:
-        return not isinstance(self.holder.table, tuple | set)
+    def is_variable(self) -> bool:
+        """True for an attribute, a variable or an item of a dict."""
+        is_table = isinstance(self.holder.table, dict | None)
+        return is_table and self.holder.form != "{0}" and not self.is_registered
 
     def get(self) -> Any:
         table = self.holder.table
@@ -142,64 +143,94 @@ class Place:
         return entries.get(self.key, ABSENT)
 
     def put(self, value: Any) -> None:
-        if isinstance(table := self.holder.table, dict):
-            table[self.key] = value
-        else:
+        """`ABSENT` deletes the entry."""
+        table = self.holder.table
+        if not isinstance(table, dict):
             self.holder.write(self.holder.read() | {self.key: value})
+        elif value is ABSENT:
+            table.pop(self.key, None)
+        else:
+            table[self.key] = value
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(eq=False)
 class Held:
     """The saved items of one container, or the attributes of one object."""
 
     path: str
     holder: Holder
-    contents: dict[Any, Any]
-    # Returns whether a key is tracked.
+    # This tells whether a key is tracked.
     keeps: Callable[[Any], bool]
-    # True for a module's `_parameters`, `_buffers` or `_modules`.
+    # This identifies the table, scope or cell that has a key.
+    owner_of: Callable[[Any], Hashable]
     is_registry: bool
-    outer: Place | None
+    contents: dict[Any, Any] = dataclasses.field(default_factory=dict)
 
     def place(self, key: Any) -> Place:
         path = self.holder.form.format(self.path, key).lstrip(".")
-        return Place(self.holder, key, path, self.outer)
+        identity = self.owner_of(key), key
+        return Place(self.holder, key, path, identity, self.is_registry)
 
     def read(self) -> dict[Any, Any]:
         return {k: x for k, x in self.holder.read().items() if self.keeps(k)}
 
+    def changed_keys(self, now: dict[Any, Any]) -> list[Any]:
+        before = self.contents
+        return [
+            key
+            for key in before | now
+            if not is_same(before.get(key, ABSENT), now.get(key, ABSENT))
+        ]
+
+
+def _owner_in(
+    thing: Any, path: str, holder: Holder
+) -> Callable[[Any], Hashable]:
+    if holder.table is None and isinstance(thing, types.FunctionType):
+        cells = map(id, thing.__closure__ or ())
+        owners = dict(zip(thing.__code__.co_freevars, cells, strict=True))
+        scope = id(thing.__globals__)
+        return lambda key: owners.get(key, scope)
+    owner = path if holder.table is None else id(holder.table)
+    return lambda _: owner
+
 
 class Reach(Snapshot):
-    """A snapshot of all containers and objects that `roots` lead to.
+    """A snapshot of the containers and objects that `roots` lead to.
 
-    If `names` is given, only attributes with those names are followed. The
-    values in the places whose identities are in `opaque` are not looked into.
+    With `names`, only attributes of those names are followed, and nothing is
+    too large. Without them, the items of a long container are not entered. The
+    places whose identities are in `skipped` are left out, and so are the hooks
+    of the root `self`, which PyTorch runs.
     """
 
     def __init__(
         self,
         roots: Mapping[str, Any],
         names: Container[str] | None = None,
-        opaque: Container[Hashable] = (),
+        skipped: Container[Hashable] = (),
     ) -> None:
-        self._names, self._opaque = names, opaque
-        self._places: dict[int, Place] = {}
+        self._names, self._skipped = names, skipped
+        self._module = roots["self"]
         self.held: list[Held] = []
-        self.objects: dict[str, Any] = {}
+        self.ids: set[int] = set()
         super().__init__(roots, enters_libraries=True)
-
-    def all_tensors(self) -> list[torch.Tensor]:
-        values = (x for held in self.held for x in held.contents.values())
-        return list(filter(torch.is_tensor, values))
 
     def _visit(self, path: str, thing: Any) -> None:
         self._thing = thing
-        if type(thing).__module__.startswith(f"{__package__}."):
-            # One compiled function may call another.
+        self.ids.add(id(thing))
+        if isinstance(thing, np.ndarray) and self._names is not None:
+            holder = Holder(lambda: {0: digest_of_array(thing)}, lambda _: None)
+            self._hold(path, holder)
+        elif type(thing).__module__.startswith(f"{__package__}."):
             self._pending.append((path, getattr(thing, "__wrapped__", None)))
-        elif not isinstance(thing, Iterator) or is_users_object(thing):
-            self.objects[f"{path} {len(self.objects)}"] = thing
+        elif not isinstance(thing, Iterator) or is_users_source(
+            sys.modules.get(type(thing).__module__)
+        ):
             super()._visit(path, thing)
+
+    def _has_room_for(self, items: int) -> bool:
+        return True
 
     def _hold(
         self, path: str, holder: Holder, skipped: tuple[type, ...] = ()
@@ -207,58 +238,39 @@ class Reach(Snapshot):
         """Saves the contents of one container or object, and queues them."""
         if path in self.generators:
             return
-        names, is_optimizer = (
-            self._names,
-            isinstance(self._thing, torch.optim.Optimizer),
-        )
+        names, unwanted, thing = self._names, self._skipped, self._thing
         # `form` is the format of a place's path, here `object.attribute`.
-        has_attributes = holder.form == "{0}.{1}"
-        is_registry = has_attributes and holder.table is self._thing
+        is_registry = holder.form == "{0}.{1}" and holder.table is thing
+        has_attributes = holder.form == "{0}.{1}" and not is_registry
+        ignored = {"_compiled_call_impl", *HOOKS * (thing is self._module)}
+        owner_of = _owner_in(thing, path, holder)
 
         def keeps(key: Any) -> bool:
-            if not has_attributes or is_registry:
-                return True
-            # An optimizer's state is tracked by optimizers.py instead.
-            return not (is_optimizer and key == "state") and (
-                names is None or key in names
-            )
+            if has_attributes and (
+                key in ignored or (names is not None and key not in names)
+            ):
+                return False
+            return (owner_of(key), key) not in unwanted
 
-        held = Held(
-            path,
-            holder,
-            {},
-            keeps,
-            is_registry,
-            self._places.get(id(self._thing)),
-        )
+        held = Held(path, holder, keeps, owner_of, is_registry)
         held.contents = held.read()
         self.held.append(held)
+        enters = names is not None or len(held.contents) <= MOST_ITEMS
         for key, value in held.contents.items():
-            if is_plain(value) or isinstance(value, (torch.Tensor, *skipped)):
-                continue
-            if (place := held.place(key)).identity not in self._opaque:
-                self._places.setdefault(id(value), place)
-                self._pending.append((place.path, value))
-
-
-def is_users_object(thing: Any) -> bool:
-    file = getattr(sys.modules.get(type(thing).__module__), "__file__", None)
-    return is_users(file) if file else type(thing).__module__ == "__main__"
+            if isinstance(value, torch.Tensor):
+                self.ids.add(id(value))
+            elif enters and not (is_plain(value) or isinstance(value, skipped)):
+                self._pending.append((held.place(key).path, value))
 
 
 class Guard:
-    """Compares the values that a trace has read with the present ones."""
+    """Compares the values that a trace has read with the present ones.
 
-    def __init__(
-        self, read: Reach, free: Mapping[Hashable, Callable[[Any], Hashable]]
-    ) -> None:
-        """Takes the values to compare with from `read`.
+    A parameter or a buffer may be another tensor, since each call looks it up.
+    """
 
-        `free` maps the identities of some places to a function, such as `type`.
-        The value in such a place may change while the function's result stays
-        equal.
-        """
-        self._held, self._free = read.held, free
+    def __init__(self, read: Reach) -> None:
+        self._held = read.held
         self._prepare()
 
     def _prepare(self) -> None:
@@ -266,49 +278,32 @@ class Guard:
 
         That path compares the values by identity, without a loop in Python.
         """
-        dicts, self._others, self._sized = [], [], []
-        for each in self._held:
-            table = each.holder.table
+        self._tables: list[dict[Any, Any]] = []
+        self._keys: list[Any] = []
+        self._values: list[Any] = []
+        self._sized: list[Any] = []
+        self._others: list[Held] = []
+        for held in self._held:
+            table, contents = held.holder.table, held.contents
             if isinstance(table, dict):
-                dicts.append(each)
-            if isinstance(table, dict) or (
-                table is not None and not each.contents
-            ):
+                self._tables += [table] * len(contents)
+                self._keys += contents
+                self._values += contents.values()
+                self._sized.append(table)
+            elif table is not None and not contents:
                 self._sized.append(table)
             elif not isinstance(table, tuple):
-                self._others.append(each)
+                self._others.append(held)
         self._sizes = list(map(len, self._sized))
-        self._loose: list[tuple[Place, Any]] = []
-        entries = []
-        for held in dicts:
-            for key, value in held.contents.items():
-                if ("place", id(held.holder.table), key) in self._free:
-                    self._loose.append((held.place(key), value))
-                else:
-                    entries.append((held.holder.table, key, value))
-        self._tables, self._keys, self._values = (
-            [each[i] for each in entries] for i in range(3)
-        )
 
-    def _is_alike(self, place: Place, old: Any, new: Any) -> bool:
-        if kind := self._free.get(place.identity):
-            return kind(old) == kind(new)
-        return is_same(old, new)
-
-    def _changes_in(self, held: Held) -> list[tuple[Place, Any]]:
+    @staticmethod
+    def _changes_in(held: Held) -> list[tuple[Place, Any]]:
         before, now = held.contents, held.read()
-        if len(now) == len(before) and all(
-            now.get(key, ABSENT) is each for key, each in before.items()
-        ):
-            return []
         changes = [
-            (place, old)
-            for key in before | now
-            if not self._is_alike(
-                place := held.place(key),
-                old := before.get(key, ABSENT),
-                now.get(key, ABSENT),
-            )
+            (held.place(key), before.get(key, ABSENT))
+            for key in held.changed_keys(now)
+            if not held.is_registry
+            or not all(torch.is_tensor(x.get(key)) for x in (before, now))
         ]
         if not changes:
             held.contents = now
@@ -320,18 +315,9 @@ class Guard:
         if (
             all(map(operator.is_, now, self._values))
             and list(map(len, self._sized)) == self._sizes
-            and all(self._is_alike(x, old, x.get()) for x, old in self._loose)
         ):
             return [x for held in self._others for x in self._changes_in(held)]
         changes = [x for held in self._held for x in self._changes_in(held)]
         if not changes:
             self._prepare()
         return changes
-
-
-def kind_of_variable(value: Any) -> Any:
-    """Returns what must stay the same of a value that may vary between calls.
-
-    That is the type of a number or string, and the dtype and shape of a tensor.
-    """
-    return kind_of(value, varies=True)

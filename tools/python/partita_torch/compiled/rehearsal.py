@@ -1,399 +1,249 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Checks the first call of a compiled step against eager PyTorch.
+"""Checks the first call of a variant against the module in eager PyTorch.
 
-A *variant* is the step as traced for one kind of call, and its *recording* is
-what that trace found. The traced graph is cut into one subgraph for each update
-of weights, and possibly a last one without an update. A *program* is the
-executable compiled from a subgraph, and a *turn* is a subgraph together with
-its program. A *feed* is a tensor that is sent to the programs in every call.
+Both sides take the call's own operands, and write only to copies. They then
+pass the same fixed gradients backwards. Outputs, buffers and gradients must
+agree within the tolerances of `train`'s rehearsal, and PyTorch computes in fp32.
 
-In the *rehearsal*, eager PyTorch and the programs each take the call on copies
-of the weights, buffers and optimizer state, so the script's objects stay
-unchanged. The floating-point results and the new state must agree, within the
-tolerances of `train`'s rehearsal (the package `partita_torch.rehearsal`).
-
-Some programs cannot be compared closely: those that run on GPUs, round to fewer
-bits, draw random numbers, or scale their loss for DDP. For these, the rehearsal
-compiles a *stand-in*: the same graph in fp32 for one CPU core, with an unscaled
-loss. If the graph draws random numbers, both sides get the same fixed ones, and
-dropout is off.
+A function draws other dropout masks than PyTorch. So if the graph draws random
+numbers, a copy with fixed ones and without dropout is compiled for the rehearsal.
 """
 
-import collections
 import contextlib
-import copy
 import math
+import tempfile
 import warnings
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
-from unittest import mock
 
 import torch
+from torch import Tensor
 
-from .. import copies
-from ..errors import InputError, RehearsalError, summary
-from ..exporting.torch_internals import DisableTorchFunction
-from ..rehearsal.budget import choose_batch
+from ..errors import RehearsalError, summary
+from ..rehearsal.budget import free_memory
 from ..rehearsal.eager import disturb, widened
-from ..rehearsal.editing import Editor
-from ..rehearsal.fixed_draws import fix_draws, fixed_draws
-from ..rehearsal.outcome import Key, Outcome, SkippedError, sizes_of
-from ..rehearsal.procedure import unexplained
-from ..rehearsal.program import Program
-from . import nests
-from .arguments import Arguments, as_tensor, is_array
-from .effects import Assignments, filled
-from .families import Entry, Family
-from .link import ENVIRONMENT
-from .marks import replacing_schedulers, without_loss_scaling
-from .part_files import LOSS
-from .reach import Reach
-from .recording import roots_of
-from .residence import Residents
-from .runner import Turn
-from .turns import draws_in
-from .variants import Variant
+from ..rehearsal.fixed_draws import fixed_draws, pattern
+from ..rehearsal.outcome import Key, Outcome, SkippedError, norm, sizes_of
+from ..rehearsal.passes import Pass, digest_of_code
+from ..rehearsal.procedure import rehearse, unexplained
+from .calls import Call
+from .draws import GeneratorStates
+from .library import BrokenAssumptionError, PassError, shaped_like
+from .recording import ROWS, output_name
+from .variant import Variant
 
-_ON_ONE_CORE = {
-    "target": "cpu",
-    "ranks": 1,
-    "search": "off",
-    "frozen_type": "fp32",
-    "quiet": True,
-    ENVIRONMENT: copies.ALONE,
-}
-# A program may round to fewer bits if any of these options is not "fp32".
-_ROUNDING = (
-    "precision",
-    "state_type",
-    "frozen_type",
-    "comm_precision",
-    "batch_norm",
-)
+# Eager PyTorch and the copies need about this many times a call's memory.
+_MEMORY_FACTOR = 4
+# Rounding to 16 bits or TF32 is about this much coarser than to fp32.
+_COARSER = 1000
 
 
-class _WithFixedDraws(Entry):
-    """A subgraph to compile, with fixed numbers in place of random ones."""
-
-    def model(self, rooms: Any) -> Any:
-        model = super().model(rooms)
-        fix_draws(Editor(model.graph))
-        return model
-
-
-class CallRehearsal:
-    def __init__(
-        self,
-        function: Callable[..., Any],
-        arguments: Arguments,
-        variant: Variant,
-    ) -> None:
-        self._function, self._arguments, self._variant = (
-            function,
-            arguments,
-            variant,
+class _Rehearsal:
+    def __init__(self, variant: Variant, call: Call) -> None:
+        self._variant, self._call = variant, call
+        recording = self._recording = variant.recording
+        self._names = recording.operand_names
+        self._generators = GeneratorStates(
+            [x.generator for x in recording.draws]
         )
-        self._recording, self._turns = variant.recording, variant.turns
-        feeds = {x.name for x in self._recording.feeds}
-        self._state = {
-            k: x for k, x in self._recording.tensors.items() if k not in feeds
+        self._library = variant.library_for(variant.wanted)
+        with self._same_draws():
+            drawn = [x.draw() for x in recording.draws]
+        state = (x.table[x.key] for x in recording.slots)
+        self._operands = [
+            *variant.inputs_of(call),
+            *recording.loose,
+            *drawn,
+            *state,
+        ]
+        self._changed = variant.changed_by(self._library)
+        self._outputs = {
+            i: name for name, i in recording.templates.named.items()
         }
-        self._optimizers = {
-            x for each in self._recording.marks.updates for x in each.optimizers
+        self._outputs |= {
+            i: f"the new {self._names[x]}"
+            for x, i in recording.rewrites.items()
         }
-        self._draws = any(
-            draws_in(x) for each in self._turns for x in each.part.model.graph
-        )
-
-    def compare(self, folder: Path) -> str:
-        """Runs both sides, and returns a line that says what agrees.
-
-        Raises RehearsalError if they differ, and SkippedError if they cannot be
-        compared.
-        """
-        # `choose_batch` raises SkippedError if a turn needs too much time or
-        # memory. Its result is unused, since the call's batch cannot shrink.
-        for turn in self._turns:
-            model = turn.entry.model(turn.entry.rooms())
-            flags = [f"--loss=output:{LOSS}"]
-            choose_batch(
-                model.graph, Program(model, flags, folder), turn.entry.batch
-            )
-        expected = self._eagerly()
-        if not all(map(math.isfinite, expected.losses)):
-            raise SkippedError(f"PyTorch's results are {expected.losses}")
-        found = self._in_programs()
-        # The programs report no gradients, so those are not compared. PyTorch's
-        # gradients and learning rate only set the tolerances.
-        found.gradients, found.rate = expected.gradients, expected.rate
-        # Tolerances are relative to each tensor's change from `start`, which is
-        # zero for the call's results. `unexplained` drops the errors that the
-        # step's sensitivity to rounding accounts for.
-        start = {
-            k: x.detach()
-            for k, x in self._state.items()
-            if expected.state[k].shape == x.shape
-        }
-        start |= {
-            k: torch.zeros_like(x)
-            for k, x in expected.state.items()
-            if k not in self._state
-        }
-        if errors := unexplained(found, expected, start, self._eagerly):
-            raise RehearsalError(
-                self._describe(errors, sizes_of(expected, start))
-            )
-        return "the first call: results, weights, buffers and optimizer state agree with PyTorch"
-
-    def _describe(
-        self, errors: dict[Key, float], sizes: dict[Key, float]
-    ) -> str:
-        first = min(errors, key=lambda x: x.name in self._state)
-        subject = (
-            first.name
-            if first.name not in self._state
-            else f"the {first.kind} of '{first.name}'"
-        )
-        return (
-            "in the rehearsal, the compiled step differs from PyTorch's: "
-            f"{subject} is off by {errors[first]:.3g}, and in PyTorch has the norm "
-            f"{sizes.get(first, 0):.3g}. Nothing has been changed. Pass "
-            "rehearse=False to train all the same."
-        )
 
     @contextlib.contextmanager
-    def _on_copies(self) -> Iterator[Arguments]:
-        """Temporarily gives the state tensors copies of their data.
+    def _same_draws(self) -> Iterator[None]:
+        with (
+            self._generators.repeated(),
+            fixed_draws(keeps_draws=not self._variant.graph.draws),
+        ):
+            yield
 
-        16-bit floats are widened to fp32. Swapping `.data` also covers tensors
-        that the step reaches through closures and globals, which a copy of the
-        modules would not. Yields copies of the arguments.
-        """
-        # `reach` has all objects that the step can refer to. A *registry* is a
-        # module's `_parameters`, `_buffers` or `_modules`. `placed` and
-        # `written` are the tensors that the step gets as feeds from attributes,
-        # globals and the like.
-        reach = Reach(roots_of(self._function, self._arguments))
-        self._registries = [x for x in reach.held if x.is_registry]
-        values = self._variant.values_of(self._arguments)
-        placed: list[Any] = [
-            x
-            for x in map(values.get, self._recording.places)
-            if torch.is_tensor(x)
-        ]
-        tensors = {*self._state.values(), *placed, *self._recording.written}
-        saved = [
-            (x, x.data, x.requires_grad, x.grad) for x in tensors if x.is_leaf
-        ]
-        states = [(x, x.state) for x in self._optimizers]
-        generators = [
-            (x, x.get_state())
-            for x in reach.objects.values()
-            if isinstance(x, torch.Generator)
-        ]
-        try:
-            for each, *_ in saved:
-                each.grad, each.data = None, widened(each.data)
-            for each, state in states:
-                twins = {
-                    k: {
-                        n: widened(y) if torch.is_tensor(y) else y
-                        for n, y in x.items()
-                    }
-                    for k, x in state.items()
-                }
-                each.state = collections.defaultdict(dict, twins)
-            # Undo the step's assignments afterwards, keep schedulers from
-            # stepping, and restore the random generator. If the graph draws
-            # random numbers, replace them with fixed ones.
-            with (
-                Assignments(reach, set()).undone(with_registries=True),
-                replacing_schedulers(
-                    reach.objects.values(), lambda *_, **__: None
-                ),
-                torch.random.fork_rng(devices=[]),
-                fixed_draws(keeps_draws=not self._draws),
-                warnings.catch_warnings(action="ignore"),
-            ):
-                own = {
-                    k: _copy_of(x)
-                    for k, x in self._arguments.leaves.items()
-                    if is_array(x)
-                }
-                yield Arguments(self._function, *self._arguments.replaced(own))
-        finally:
-            for each, data, flag, gradient in saved:
-                each.grad, each.data = None, data
-                each.requires_grad, each.grad = flag, gradient
-            for each, state in states:
-                each.state = state
-            for each, state in generators:
-                each.set_state(state)
-
-    def _outcome(self, result: Any) -> Outcome:
-        """Collects the call's results, and the tensors and optimizer state."""
-        # Eager PyTorch may have assigned another tensor to a buffer.
-        now: dict[int, Any] = {
-            id(x): held.holder.read().get(k)
-            for held in self._registries
-            for k, x in held.contents.items()
+    def _outcome(
+        self,
+        outputs: dict[int, Tensor],
+        operands: list[Tensor],
+        gradients: dict[str, Tensor],
+    ) -> Outcome:
+        # Rounding may change an argmax between nearly equal scores.
+        state = {
+            self._outputs[i]: x.detach().float()
+            for i, x in outputs.items()
+            if x.is_floating_point()
         }
-        outcome = Outcome(
-            state={
-                k: now.get(id(x), x).detach().clone()
-                for k, x in self._state.items()
-            }
-        )
-        for path, each in nests.leaves_of(result):
-            if is_array(each) or isinstance(each, float):
-                value = (
-                    as_tensor(each) if is_array(each) else torch.tensor(each)
-                )
-                # Integer results are not compared, since rounding may change an
-                # argmax between nearly equal scores.
-                if value.is_floating_point():
-                    outcome.state[nests.spell("the result", path)] = (
-                        value.detach().float()
-                    )
-                    # The result is compared as part of `state`. Its entry in
-                    # `losses` is only a flag: NaN if it has a NaN, else 0.
-                    outcome.losses += [
-                        0.0 if value.isnan().logical_not().all() else math.nan
-                    ]
-        names = {x: k for k, x in self._state.items()}
-        for optimizer in self._optimizers:
-            for each, state in optimizer.state.items():
-                own = {
-                    k: x
-                    for k, x in state.items()
-                    if each in names and torch.is_tensor(x)
-                }
-                outcome.moments |= {
-                    (names[each], k): x.detach().clone() for k, x in own.items()
-                }
-        return outcome
+        state |= {self._names[i]: operands[i].detach() for i in self._changed}
+        return Outcome(gradients=gradients, state=state)
 
     def _eagerly(self, _rate: float = 0, noise: float = 0) -> Outcome:
-        """Takes the call in eager PyTorch.
-
-        `noise` perturbs the weights first, to measure how sensitive the step is
-        to rounding. The perturbation is subtracted from the new weights again.
-        `unexplained` passes a learning rate, which is ignored because the
-        script's optimizers have their own.
-        """
-        weights = {k: self._state[k] for k in self._recording.parameters}
-        start = {k: x.data for k, x in weights.items()}
-        gradients, rates = {}, [0.0]
-
-        def note(optimizer: Any, *_: Any) -> None:
-            own = {
-                x for group in optimizer.param_groups for x in group["params"]
-            }
-            rates.extend(float(x["lr"]) for x in optimizer.param_groups)
-            gradients.update(
-                {
-                    k: x.grad.clone()
-                    for k, x in weights.items()
-                    if x in own and x.grad is not None
-                }
-            )
-
+        """`noise` perturbs the operands, to measure the effect of rounding."""
+        variant, call = self._variant, self._call
+        is_coarse = (
+            variant.graph.flags["precision"] != "fp32"
+            or variant.graph.device.type == "cuda"
+        )
+        noise *= _COARSER if is_coarse else 1
+        copies = {id(x): widened(x.detach()) for x in self._operands}
+        operands = [copies[id(x)] for x in self._operands]
+        start = {
+            self._names[i]: self._operands[i].detach()
+            for i in {*variant.trained, *range(self._recording.first_slot)}
+        }
+        disturbed = {
+            k: x
+            for k, x in zip(self._names, operands, strict=True)
+            if k in start
+        }
+        disturb(disturbed, start, noise)
+        sources = {
+            self._names[i]: operands[i].requires_grad_()
+            for i in variant.trained
+        }
         try:
-            with self._on_copies() as arguments, contextlib.ExitStack() as undo:
-                for each in self._optimizers:
-                    undo.callback(each.register_step_pre_hook(note).remove)
-                undo.enter_context(without_loss_scaling())
-                undo.enter_context(_without_autocast())
-                undo.enter_context(
-                    torch.set_grad_enabled(self._arguments.has_gradients)
-                )
-                disturb(weights, start, noise)
-                args, kwargs = arguments.given
-                outcome = self._outcome(self._function(*args, **kwargs))
+            with (
+                warnings.catch_warnings(action="ignore"),
+                torch.random.fork_rng(devices=[]),
+                self._same_draws(),
+                self._recording.eagerly(
+                    call.module, call.forward, operands
+                ) as found,
+            ):
+                outputs = {i: x for i, x in enumerate(found) if x is not None}
+                wanted = [outputs[i] for i in variant.wanted]
+                if wanted:
+                    torch.autograd.backward(
+                        wanted, [pattern("normal", x) for x in wanted]
+                    )
         except SkippedError:
             raise
         except Exception as error:
             raise SkippedError(
                 f"eager PyTorch fails on this call: {summary(error)}"
             ) from error
-        disturb({k: outcome.state[k] for k in weights}, start, -noise)
-        outcome.gradients, outcome.rate = gradients, max(rates)
-        return outcome
+        gradients = {
+            k: x.grad for k, x in sources.items() if x.grad is not None
+        }
+        return self._outcome(outputs, operands, gradients)
 
-    def _stand_in_for(self, turn: Turn) -> Family | None:
-        """Compiles a stand-in for the turn's program, or returns None.
-
-        None means that the turn's own program can be compared with PyTorch.
-        """
-        options = turn.family.options
-        is_exact = options.get("target", "cpu") == "cpu" and all(
-            options.get(x, "fp32") == "fp32" for x in _ROUNDING
+    def _compiled(self) -> Outcome:
+        variant, library, recording = (
+            self._variant,
+            self._library,
+            self._recording,
         )
-        if is_exact and not self._draws and {*turn.entry.factors} <= {1}:
-            return None
-        cache = {k: x for k, x in options.items() if k == "cache_dir"}
-        family = Family(None, turn.options() | _ON_ONE_CORE | cache)
-        entry = turn.entry
-        unscaled = [1.0] * len(entry.factors)
-        fixed = _WithFixedDraws(
-            entry.part, entry.batch, entry.parameters, entry.fed, unscaled
-        )
+        if variant.graph.draws:
+            library = variant.function_of(
+                variant.graph.with_fixed_draws(), variant.wanted
+            ).open()
+        operands = list(self._operands)
+        for index in self._changed:
+            operands[index] = widened(operands[index].detach())
+        given = dict(zip(self._names, operands, strict=True)) | {
+            ROWS: variant.rows
+        }
         try:
-            family.add(turn.digest, fixed)
-        except InputError as error:
+            found, blocks = library.forward(
+                given, [self._names[i] for i in self._changed], seed=0
+            )
+            library.synchronize()
+        except (BrokenAssumptionError, PassError) as error:
+            raise SkippedError(str(error)) from error
+        outputs = {
+            i: shaped_like(found[output_name(i)], x)
+            for i, x in enumerate(recording.outputs)
+            if x.shape.numel()
+        }
+        incoming = {
+            output_name(i): pattern("normal", outputs[i])
+            for i in variant.wanted & outputs.keys()
+        }
+        gradients = (
+            library.backward(blocks, given, incoming, seed=0)
+            if library.has_backward
+            else {}
+        )
+        # A call gives no gradient to an operand that the trace has not reached.
+        reached = {
+            self._names[x] for i in variant.wanted for x in recording.reached[i]
+        }
+        return self._outcome(
+            outputs,
+            operands,
+            {k: x for k, x in gradients.items() if k in reached},
+        )
+
+    def compare(self, _folder: Path) -> str:
+        """Returns a line that says what agrees, or raises RehearsalError."""
+        needed = _MEMORY_FACTOR * (
+            self._library.bytes + sum(x.nbytes for x in self._operands)
+        )
+        if self._variant.graph.device.type == "cpu" and needed > free_memory():
             raise SkippedError(
-                f"no program for one CPU core can be built: {error}"
-            ) from error
-        return family
+                f"it needs about {needed / 1e9:.3g} GB, and less is free"
+            )
+        right = self._eagerly()
+        if any(
+            math.isnan(norm(x))
+            for x in (*right.state.values(), *right.gradients.values())
+        ):
+            raise SkippedError("PyTorch's results have NaN")
+        found = self._compiled()
+        start = {k: torch.zeros_like(x) for k, x in right.state.items()}
+        start |= {
+            self._names[i]: self._operands[i].detach()
+            for i in (*self._variant.trained, *self._changed)
+        }
+        if errors := unexplained(found, right, start, self._eagerly):
+            raise RehearsalError(self._describe(errors, sizes_of(right, start)))
+        name = self._call.module._get_name()
+        return f"{name}: outputs, buffers and gradients agree with PyTorch"
 
-    def _in_programs(self) -> Outcome:
-        """Takes the call in the programs, or in their stand-ins."""
-        execution, runner = self._variant.execution, self._variant.runner
-        residents = Residents()
-        with contextlib.ExitStack() as undo:
-            for turn in self._turns:
-                if family := self._stand_in_for(turn):
-                    undo.callback(family.close)
-                    undo.enter_context(
-                        mock.patch.object(turn, "family", family)
-                    )
-            arguments = undo.enter_context(self._on_copies())
-            undo.callback(residents.release)
-            values: dict[Hashable, Any] = self._variant.values_of(arguments)
-            fed = execution.feeds_in(values)
-            with DisableTorchFunction():
-                for turn in self._turns:
-                    # `difference` also reads the optimizers' step counts, which
-                    # `schedules` needs below.
-                    if turn.optimizers:
-                        turn.optimizers.difference()
-                runner.prepare(residents)
-                schedules = execution.schedules(values, steps_schedulers=False)
-                execution.accept(
-                    runner.run(fed, schedules, number=1), fed, values
-                )
-            residents.release()
-            return self._outcome(filled(self._recording.result, values))
+    def _describe(
+        self, errors: dict[Key, float], sizes: dict[Key, float]
+    ) -> str:
+        first = min(errors, key=lambda x: x.name in self._names)
+        subject = (
+            f"the {first.kind} of '{first.name}'"
+            if first.name in self._names
+            else first.name
+        )
+        return (
+            f"in the rehearsal, {subject} is off by {errors[first]:.3g}, and "
+            "in PyTorch "
+            f"has the norm {sizes.get(first, 0):.3g}; rehearse=False skips "
+            "this comparison"
+        )
 
 
-def _copy_of(array: Any) -> Any:
-    return (
-        widened(array.detach()).requires_grad_(array.requires_grad)
-        if torch.is_tensor(array)
-        else copy.copy(array)
+def rehearse_variant(variant: Variant, call: Call, cache: str | None) -> str:
+    """Returns a line for the user. Another shape of the same graph is skipped."""
+    graph = variant.graph
+    kind = (
+        graph.operators,
+        graph.flags,
+        variant.recording.operand_names,
+        sorted(variant.wanted),
     )
-
-
-@contextlib.contextmanager
-def _without_autocast() -> Iterator[None]:
-    with (
-        torch.autocast("cpu", enabled=False),
-        mock.patch.multiple(
-            torch.autocast,
-            __enter__=lambda self: self,
-            __exit__=lambda *_: False,
-        ),
-    ):
-        yield
+    earlier = Pass(cache, digest_of_code(call.module), repr(kind))
+    if earlier.is_known():
+        return ""
+    with torch.inference_mode(False):
+        return rehearse(
+            _Rehearsal(variant, call).compare,
+            Path(tempfile.gettempdir()),
+            earlier,
+        )

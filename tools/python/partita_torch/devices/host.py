@@ -10,15 +10,9 @@ from typing import Any
 import torch
 
 from .. import targets
-from ..errors import InputError
 from . import choice, mixed_precision, settings
 from .redirect import cuda_as_cpu, is_gpu
 from .transfer import Transfer
-
-# Less than this fits into the memory that every plan leaves free.
-_NOTABLE_BYTES = 500_000_000
-# This is the default of --memory.
-_USABLE_SHARE = 0.95
 
 
 class Placement:
@@ -53,21 +47,6 @@ class Placement:
         habits = self._habits
         is_chosen = habits.is_on_gpu and "precision" not in options
         return is_chosen and habits.has_fp32_outside_regions()
-
-    def room_beside(self, device: torch.device, further: int) -> dict[str, int]:
-        """Returns the option that leaves the GPU room for the script's tensors,
-        which are on the host now, and for `further` bytes."""
-        size = self._transfer.bytes_moved + further
-        if device.type != "cuda" or size < _NOTABLE_BYTES:
-            return {}
-        room = int(_USABLE_SHARE * torch.cuda.mem_get_info(device)[0]) - size
-        if room <= 0:
-            raise InputError(
-                f"the script's weights and optimizer state take {size / 1e9:.1f} GB, "
-                "and leave the compiled step no room on the GPU; keep the module "
-                'on the CPU, and pass target="cuda"'
-            )
-        return {"memory": room}
 
     @contextlib.contextmanager
     def on_devices(self) -> Iterator[None]:

@@ -25,7 +25,6 @@ class Transfer:
 
     def __init__(self, roots: Iterable[Any]) -> None:
         self._roots = list(roots)
-        self.bytes_moved = 0
         self._homes = WeakIdKeyDictionary()
         self._owners: list[nn.Module | Optimizer] = []
         # This has the device of each slot, for a tensor that is put in later.
@@ -51,7 +50,6 @@ class Transfer:
                     _move(each, _HOST, copies)
         finally:
             origins = {new: weakref.ref(old) for old, new in copies.items()}
-            self.bytes_moved = sum(each.size() for each in origins)
             copies.clear()
             self._origins = {new: x for new, x in origins.items() if x()}
         torch.clear_autocast_cache()

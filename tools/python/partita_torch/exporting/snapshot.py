@@ -329,12 +329,16 @@ class Snapshot:
         elif type(thing).__dictoffset__:
             self._visit_object(path, thing)
 
+    def _has_room_for(self, items: int) -> bool:
+        has_room = items <= max(_SHORT, min(MOST_ITEMS, self._items_left))
+        self._items_left -= items * (has_room and items > _SHORT)
+        return has_room
+
     def _visit_container(self, path: str, thing: Any) -> None:
         is_dict = isinstance(thing, dict)
         if is_dict and f".{path}".endswith(_REGISTRIES):
             self._hold(path.rpartition(".")[0], _dict_holder(thing, "{0}.{1}"))
-        elif len(thing) <= max(_SHORT, min(MOST_ITEMS, self._items_left)):
-            self._items_left -= len(thing) * (len(thing) > _SHORT)
+        elif self._has_room_for(len(thing)):
             if is_dict:
                 self._hold(path, _dict_holder(thing, "{0}[{1!r}]"))
             else:

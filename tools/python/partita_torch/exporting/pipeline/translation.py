@@ -4,7 +4,6 @@
 
 import dataclasses
 import json
-import warnings
 from collections.abc import Sequence
 
 import onnx_ir as ir
@@ -45,15 +44,6 @@ class Translation:
     lost_work: list[str]
     # If this is set, it says which outputs lack their eval mode, and why.
     eval_fault: str = ""
-
-    def report(self, *, strict: bool) -> None:
-        """Is for a step of `compile`."""
-        for each in self.lost_work:
-            warnings.warn(each, stacklevel=3)
-        if strict and self.omissions:
-            raise LossyExportError(self.omissions)
-        for each in self.omissions:
-            warnings.warn(each, stacklevel=3)
 
     def check(self, *, strict: bool, evaluates: bool) -> list[str]:
         """Refuses a graph that is not the step, or else returns notes of that."""

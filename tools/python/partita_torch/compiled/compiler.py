@@ -1,0 +1,413 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Finds the variant for a call of a module, or else traces and compiles one.
+
+`Compiler.call` tries the module's variants, the most recently used first. If
+none fits, it traces the module. That needs no compilation if a function already
+has the same graph.
+
+Each mismatch teaches the next trace what varies. If `self.hidden` has become
+another tensor, it is treated as an argument from then on. If a float has
+changed, it becomes an input of the graph.
+
+A module that cannot be compiled as a whole runs in Python, where each of its
+submodules gets the same chance.
+"""
+
+import dataclasses
+import enum
+import os
+import threading
+import time
+import warnings
+import weakref
+from collections.abc import Callable, Hashable, Mapping
+from typing import Any
+
+import torch
+from torch import distributed, nn
+from torch.autograd.graph import saved_tensors_hooks
+
+from ..devices.choice import Habits, refuse_float64
+from ..errors import InputError
+from ..exporting.torch_internals import current_graph_task
+from ..lines import Routine
+from . import nests, structure
+from .calls import VARIABLES, Call
+from .context import in_pytorch
+from .function import Function, Graph
+from .joint import Replicas, can_share_plan
+from .library import SPARE_BLOCKS, BrokenAssumptionError, PassError
+from .options import Options
+from .reach import Place
+from .recorder import Recorder
+from .recording import Recording
+from .rehearsal import rehearse_variant
+from .variant import Difference, Variant
+
+# A trace puts stand-ins into its module and patches PyTorch, so the calls of
+# other threads wait for it.
+TRACING = threading.RLock()
+# If one Python value is new in so many calls in a row, it will never settle.
+_MOST_CHANGES = 3
+# A module may have this many traces for each of its compilations.
+_TRACES_PER_COMPILATION = 4
+
+
+class _Way(enum.Enum):
+    """How a call runs that has no variant."""
+
+    IN_PYTORCH = enum.auto()
+    # Its `forward` runs in Python, and its submodules are compiled.
+    IN_PARTS = enum.auto()
+
+
+@dataclasses.dataclass
+class _Known:
+    """What the calls of one module have shown. It does not keep the module."""
+
+    # The most recently used variant comes first.
+    variants: list[Variant] = dataclasses.field(default_factory=list)
+    functions: set[Function] = dataclasses.field(default_factory=set)
+    variables: list[Place] = dataclasses.field(default_factory=list)
+    floats: set[nests.Path] = dataclasses.field(default_factory=set)
+    # False once `forward` has failed with a tensor in place of a float.
+    takes_floats: bool = True
+    traces: int = 0
+    is_full: bool = False
+    # A checkpoint repeats a call in the backward pass, and needs the same masks.
+    has_run_in_pytorch: bool = False
+    has_drawn_masks: bool = False
+    # These are the subjects of the differences of the last calls in a row.
+    changes: list[Hashable] = dataclasses.field(default_factory=list)
+
+    def note(
+        self, way: Variant | _Way, is_repeated: bool, module: nn.Module
+    ) -> None:
+        if not is_repeated:
+            self.has_run_in_pytorch = way is _Way.IN_PYTORCH
+            self.has_drawn_masks = isinstance(way, Variant) and way.graph.draws
+        elif self.has_drawn_masks and not isinstance(way, Variant):
+            raise InputError(
+                f"a checkpoint repeats a compiled call of {module._get_name()} "
+                "with dropout, "
+                "which cannot be compiled with gradients; pass "
+                "use_reentrant=False"
+            )
+
+    def learn(self, call: Call) -> None:
+        """Notes what varies, by how the call differs from the last variant."""
+        last = self.variants[0]
+        self.floats |= last.changed_floats(call)
+        for place, _ in last.guard.changes():
+            value = place.get()
+            varies = (
+                type(value) is float
+                or torch.is_tensor(value)
+                or nests.is_collection(value)
+            )
+            if (
+                varies
+                and place.is_variable
+                and place.identity not in {x.identity for x in self.variables}
+            ):
+                self.floats.add((VARIABLES, len(self.variables)))
+                self.variables.append(place)
+
+
+class Compiler:
+    """Has the variants of all modules that one `compile` covers."""
+
+    def __init__(self, options: Options) -> None:
+        self._options, self._process = options, 0
+        self._known: weakref.WeakKeyDictionary[nn.Module, _Known] = (
+            weakref.WeakKeyDictionary()
+        )
+        self._functions: weakref.WeakSet[Function] = weakref.WeakSet()
+        # Modules of these kinds have failed, and so would their like.
+        self._unfit: set[Hashable] = set()
+        # These are by the modules inside the DDP wrappers.
+        self._replicas: weakref.WeakKeyDictionary[
+            nn.Module, tuple[weakref.ref[nn.Module], Replicas]
+        ] = weakref.WeakKeyDictionary()
+        self.compilations = 0
+
+    def close(self) -> None:
+        with TRACING:
+            for known in self._known.values():
+                for each in known.variants:
+                    each.close()
+            SPARE_BLOCKS.clear()
+
+    def call(
+        self,
+        module: nn.Module,
+        forward: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+    ) -> Any:
+        """Returns what `forward(*args, **kwargs)` would."""
+        if can_share_plan(module):
+            with self._replicas_of(module).around_wrapper():
+                return forward(*args, **kwargs)
+        known = self._known.get(module) or self._known.setdefault(
+            module, _Known()
+        )
+        is_repeated = current_graph_task() >= 0
+        replicas = self._replicas_awaiting(module)
+        broken: list[Variant] = []
+        while True:
+            way: Variant | _Way = _Way.IN_PYTORCH
+            call, fault = None, ""
+            try:
+                with TRACING:
+                    if not (is_repeated and known.has_run_in_pytorch):
+                        way, call = self._find(
+                            known, module, forward, args, kwargs, broken
+                        )
+            except InputError as error:
+                if self._options.is_strict:
+                    raise
+                way, fault = _Way.IN_PARTS, str(error)
+            finally:
+                if replicas and not isinstance(way, Variant):
+                    replicas.abstain()
+            known.note(way, is_repeated, module)
+            if not isinstance(way, Variant) or not call:
+                break
+            try:
+                return way.run(
+                    call,
+                    replicas.execution_of(way, call)
+                    if replicas
+                    else way.execution_of(call),
+                )
+            except BrokenAssumptionError:
+                replicas = None
+                broken.append(way)
+            except PassError:
+                # For an index out of range, PyTorch raises its own error.
+                with in_pytorch():
+                    forward(*args, **kwargs)
+                raise
+
+        if way is _Way.IN_PYTORCH:
+            with in_pytorch():
+                return forward(*args, **kwargs)
+        # If the call is wrong for PyTorch too, the module is not to blame.
+        result = forward(*args, **kwargs)
+        if fault:
+            self._unfit.add(_kind_of(module))
+            warnings.warn(
+                f"{module._get_name()} runs in Python, and only its submodules "
+                f"are compiled: {fault}",
+                stacklevel=1,
+            )
+        return result
+
+    def _replicas_of(self, wrapper: nn.Module) -> Replicas:
+        inner = wrapper.module
+        if (
+            inner not in self._replicas
+            or self._replicas[inner][0]() is not wrapper
+        ):
+            replicas = Replicas(
+                wrapper, self._options, lambda x: self._admit(set(), x)
+            )
+            self._replicas[inner] = weakref.ref(wrapper), replicas
+        return self._replicas[inner][1]
+
+    def _replicas_awaiting(self, module: nn.Module) -> Replicas | None:
+        replicas = (
+            self._replicas[module][1] if module in self._replicas else None
+        )
+        return replicas if replicas and replicas.takes_call() else None
+
+    def _plan_for(self, module: nn.Module) -> Mapping[str, Any]:
+        """Returns the plan of this process's own functions."""
+        is_started = distributed.is_available() and distributed.is_initialized()
+        if (count := distributed.get_world_size() if is_started else 1) == 1:
+            return self._options.plan
+        if self._options.has_plan and not self._replicas:
+            raise InputError(
+                f"each of the {count} processes would make a plan of its own "
+                "for "
+                f"{module._get_name()}; they share one only if compile() gets "
+                "a "
+                "DistributedDataParallel on CPUs. Leave out ranks= and the "
+                "other "
+                "options of plans, or use train()"
+            )
+        return {}
+
+    def _find(
+        self,
+        known: _Known,
+        module: nn.Module,
+        forward: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        broken: list[Variant],
+    ) -> tuple[Variant | _Way, Call | None]:
+        """The call has broken an assumption of each variant in `broken`."""
+        # A forked child, such as a loader's worker, lacks the functions' threads.
+        if self._process not in (0, os.getpid()):
+            return _Way.IN_PYTORCH, None
+        if not known.variants and (way := self._way_of(module, forward)):
+            return way, None
+        call = Call(module, forward, args, kwargs, known.variables)
+        for variant in known.variants:
+            if variant not in broken and not variant.difference(call):
+                known.variants.remove(variant)
+                known.variants.insert(0, variant)
+                known.changes.clear()
+                return (
+                    _Way.IN_PYTORCH if variant.needs_pytorch else variant,
+                    call,
+                )
+
+        if known.variants and (way := self._way_of(module, forward)):
+            return way, None
+        # Such a call is a step of `generate`, whose cache grows in each.
+        has_objects = not all(map(nests.is_collection, call.flat.containers))
+        if known.is_full or (has_objects and not call.settings.has_gradients):
+            return _Way.IN_PYTORCH, None
+        cause = ""
+        if known.variants:
+            difference = known.variants[0].difference(call) or Difference(
+                None, "its values take another branch"
+            )
+            cause = difference.text
+            self._note_change(known, difference)
+            known.learn(call)
+            call = Call(module, forward, args, kwargs, known.variables)
+        # A checkpoint around this call must not count what the rehearsal saves.
+        with in_pytorch(), saved_tensors_hooks(lambda x: x, lambda x: x):
+            made = self._add_variant(known, call, cause, broken)
+        return made or _Way.IN_PYTORCH, call
+
+    def _way_of(
+        self, module: nn.Module, forward: Callable[..., Any]
+    ) -> _Way | None:
+        """Returns None if the module may be compiled as a whole."""
+        if (
+            structure.needs_python(module, forward)
+            or _kind_of(module) in self._unfit
+        ):
+            return _Way.IN_PARTS
+        device = next(module.parameters()).device
+        if structure.is_lazy(module) or device.type not in ("cpu", "cuda"):
+            return _Way.IN_PYTORCH
+        return None
+
+    def _note_change(self, known: _Known, difference: Difference) -> None:
+        subject = difference.subject
+        known.changes = [x for x in (*known.changes, subject) if x == subject]
+        if subject is not None and len(known.changes) >= _MOST_CHANGES:
+            raise InputError(
+                "each call would need a new trace, now because "
+                f"{difference.text}; keep "
+                "what changes in a tensor or a float, or change it outside "
+                "forward()"
+            )
+
+    def _record(
+        self, known: _Known, call: Call, has_fp32_weights: bool
+    ) -> Recording:
+        follows_regions = has_fp32_weights and not self._options.precision
+        leaves = zip(call.flat.paths, call.leaves, strict=True)
+        if known.takes_floats and any(
+            k in known.floats and type(x) is float for k, x in leaves
+        ):
+            try:
+                return Recorder(call, known.floats, follows_regions).record()
+            except InputError:
+                known.takes_floats = False
+        return Recorder(call, (), follows_regions).record()
+
+    def _add_variant(
+        self, known: _Known, call: Call, cause: str, broken: list[Variant]
+    ) -> Variant | None:
+        """Returns None if PyTorch has to run the call."""
+        options, module, settings = self._options, call.module, call.settings
+        began, compilations = time.monotonic(), self.compilations
+        known.traces += 1
+        if known.traces > _TRACES_PER_COMPILATION * options.max_compilations:
+            self._give_up(known, module, cause)
+            return None
+        if not options.precision:
+            refuse_float64(module)
+        options.require_device(settings.device)
+        plan = self._plan_for(module)
+        weights = Habits.of(module).weights
+        recording = self._record(known, call, weights == torch.float32)
+        flags = options.flags_for(settings, weights, recording.regions) | dict(
+            plan
+        )
+        graph = Graph(recording.model, flags, settings.device, options.threads)
+        if any(x.graph.digest == graph.digest for x in broken):
+            return None
+        functions = known.functions
+        variant = Variant(
+            call, recording, graph, lambda x: self._admit(functions, x)
+        )
+        if known.variants:
+            variant.learn_from(known.variants[0])
+        if not variant.prepare(variant.wanted):
+            self._give_up(known, module, cause)
+            return None
+        if self.compilations > compilations:
+            reason = f", because {cause}" if cause else ""
+            self._say(
+                Routine(
+                    f"compiled  {module._get_name()} "
+                    f"({time.monotonic() - began:.0f} s){reason}"
+                )
+            )
+        if options.rehearses:
+            self._say(rehearse_variant(variant, call, options.cache_dir))
+        # The earlier variants lack the new variables, and would never fit again.
+        kept = [
+            x for x in known.variants if x.recording.variables == call.variables
+        ]
+        known.variants = [variant, *kept]
+        return variant
+
+    def _admit(self, functions: set[Function], function: Function) -> bool:
+        if (
+            function not in functions
+            and len(functions) >= self._options.max_compilations
+        ):
+            return False
+        function.open()
+        self._process = os.getpid()
+        functions.add(function)
+        self.compilations += function not in self._functions
+        self._functions.add(function)
+        return True
+
+    def _give_up(self, known: _Known, module: nn.Module, cause: str) -> None:
+        text = (
+            f"{module._get_name()} would exceed "
+            f"max_compilations={self._options.max_compilations}, "
+            f"now because {cause}; pad the batches to a few shapes, or raise "
+            "that limit"
+        )
+        if self._options.is_strict:
+            raise InputError(text)
+        known.is_full = True
+        warnings.warn(
+            f"further kinds of calls run in PyTorch, since {text}", stacklevel=1
+        )
+
+    def _say(self, line: str) -> None:
+        if line and not (isinstance(line, Routine) and self._options.is_quiet):
+            print(line, flush=True)
+
+
+def _kind_of(module: nn.Module) -> Hashable:
+    return (
+        torch.is_grad_enabled(),
+        module.training,
+        *map(type, module.modules()),
+    )
