@@ -152,7 +152,11 @@ def refusals():
     x, rank = own_batches()[0][0], distributed.get_rank()
     with pytest.raises(InputError, match="would make a plan of its own"):
         compiled(network(), ranks=2)(x)
-    model = compiled(DistributedDataParallel(network()), sync="all_reduce")
+    with pytest.raises(InputError, match=r"ranks= is 7, but each of DDP's"):
+        compiled(DistributedDataParallel(network()), ranks=7)(x)
+    model = compiled(
+        DistributedDataParallel(network()), sync="all_reduce", ranks=1
+    )
     loss = model(x).sum()
     with pytest.raises(RuntimeError, match="must take the same passes"):
         descend(optim.SGD(model.parameters()), loss) if rank else model(x)

@@ -2,6 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """What a compiled module refuses or leaves to PyTorch, and how it fails."""
 
+import contextvars
 import gc
 import itertools
 import os
@@ -18,6 +19,7 @@ from partita_torch.compiled import function
 from torch import nn
 
 COUNTER = itertools.count(1)
+RECORDS = contextvars.ContextVar("records")
 X = torch.linspace(-1, 1, 32).view(8, 4)
 
 
@@ -32,6 +34,7 @@ def prints(m, x):
 
 
 EFFECTS = {
+    "context variable 'records'": lambda m, x: RECORDS.get().append(m.inner(x)),
     r"prints at .*print\(": prints,
     "random numbers that 'random' draws": lambda m, x: (
         m.inner(x) * random.random()
@@ -54,10 +57,11 @@ def test_a_strict_refusal_changes_nothing(cause):
         table=nn.Embedding(2, 1, sparse=True),
     )
     before, state = flat(module), torch.get_rng_state()
+    RECORDS.set([])
     with pytest.raises(InputError, match=cause):
         compiled(module)(X)
     torch.testing.assert_close(flat(module), before, rtol=0, atol=0)
-    assert torch.equal(state, torch.get_rng_state())
+    assert torch.equal(state, torch.get_rng_state()) and not RECORDS.get()
     assert all(
         type(x) is nn.Parameter and x.grad is None for x in module.parameters()
     )

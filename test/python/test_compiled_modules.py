@@ -295,14 +295,21 @@ def test_hooks_that_come_late():
 
 @full
 @pytest.mark.parametrize(
-    "kind", ["spectral", "weight", "lstm", "clamped", "lazy"]
+    "kind", ["spectral", "weight", "lstm", "clamped", "lazy", "built"]
 )
 def test_layers_that_do_more_than_compute(kind):
     def clamped(m, x):
         m.a.weight.data.clamp_(-0.2, 0.2)
         return plain(m, x)
 
+    def built(m, x):
+        if not hasattr(m, "c"):
+            m.c = nn.Linear(4, 4)
+        return m.c(plain(m, x))
+
     def make():
+        if kind == "built":
+            return Net(built)
         if kind == "lstm":
             return Net(lambda m, x: m.lstm(plain(m, x))[0], lstm=nn.LSTM(4, 4))
         module = Net(clamped if kind == "clamped" else plain)
@@ -314,6 +321,32 @@ def test_layers_that_do_more_than_compute(kind):
         return module
 
     assert follows(make, thrice) == 1
+
+
+@full
+@pytest.mark.parametrize("is_reentrant", [False, True])
+def test_checkpoints_inside_still_save_memory(is_reentrant):
+    def forward(m, x):
+        for block in m.blocks:
+            x = (
+                checkpoint(block, x, use_reentrant=is_reentrant)
+                if m.saves
+                else block(x)
+            )
+        return x
+
+    def make(saves=True):
+        return Net(
+            forward,
+            saves=saves,
+            blocks=nn.ModuleList(network() for _ in range(9)),
+        )
+
+    x = torch.randn(512, 4, requires_grad=True)
+    follows(make, lambda module: module(x).square().mean().backward())
+    outputs = [compiled(make(saves))(x) for saves in (True, False)]
+    small, large = (len(y.grad_fn.saved_tensors[0]) for y in outputs)
+    assert small < large / 2
 
 
 @full

@@ -36,16 +36,28 @@ class Settings:
     has_gradients: bool
     autocast: torch.dtype | None
     has_tf32: bool
+    # These identify the forward hooks that all modules have.
+    hooks: tuple[int, ...]
 
     @classmethod
     def of(cls, module: nn.Module) -> "Settings":
-        device = next(module.parameters()).device
+        device, source = next(module.parameters()).device, nn.modules.module
         return cls(
             device,
             torch.is_grad_enabled(),
             active_autocast(device.type),
             device.type == "cuda" and allows_tf32(),
+            (*source._global_forward_hooks, *source._global_forward_pre_hooks),
         )
+
+    def difference_from(self, old: "Settings") -> str:
+        if self.has_gradients != old.has_gradients:
+            return f"gradients are {'on' if self.has_gradients else 'off'}"
+        if self.device != old.device:
+            return f"the module is on {self.device}"
+        if self.hooks != old.hooks:
+            return "the forward hooks of all modules have changed"
+        return "the precision of autocast or of matmuls has changed"
 
 
 def kind_of_tensor(tensor: Tensor) -> Hashable:

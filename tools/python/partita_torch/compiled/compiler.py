@@ -17,8 +17,10 @@ submodules gets the same chance.
 import dataclasses
 import enum
 import os
+import sys
 import threading
 import time
+import traceback
 import warnings
 import weakref
 from collections.abc import Callable, Hashable, Mapping
@@ -30,11 +32,13 @@ from torch.autograd.graph import saved_tensors_hooks
 
 from ..devices.choice import Habits, refuse_float64
 from ..errors import InputError
+from ..exporting.source_lines import is_of_model
 from ..exporting.torch_internals import current_graph_task
 from ..lines import Routine
 from . import nests, structure
 from .calls import VARIABLES, Call
 from .context import in_pytorch
+from .dry_run import SetUpError
 from .function import Function, Graph
 from .joint import Replicas, can_share_plan
 from .library import SPARE_BLOCKS, BrokenAssumptionError, PassError
@@ -75,6 +79,8 @@ class _Known:
     takes_floats: bool = True
     traces: int = 0
     is_full: bool = False
+    # PyTorch has run a call that builds layers or registers hooks.
+    has_set_up: bool = False
     # A checkpoint repeats a call in the backward pass, and needs the same masks.
     has_run_in_pytorch: bool = False
     has_drawn_masks: bool = False
@@ -90,8 +96,7 @@ class _Known:
         elif self.has_drawn_masks and not isinstance(way, Variant):
             raise InputError(
                 f"a checkpoint repeats a compiled call of {module._get_name()} "
-                "with dropout, "
-                "which cannot be compiled with gradients; pass "
+                "with dropout, which cannot be compiled with gradients; pass "
                 "use_reentrant=False"
             )
 
@@ -201,7 +206,7 @@ class Compiler:
             warnings.warn(
                 f"{module._get_name()} runs in Python, and only its submodules "
                 f"are compiled: {fault}",
-                stacklevel=1,
+                stacklevel=_depth_of_script(),
             )
         return result
 
@@ -231,12 +236,9 @@ class Compiler:
         if self._options.has_plan and not self._replicas:
             raise InputError(
                 f"each of the {count} processes would make a plan of its own "
-                "for "
-                f"{module._get_name()}; they share one only if compile() gets "
-                "a "
-                "DistributedDataParallel on CPUs. Leave out ranks= and the "
-                "other "
-                "options of plans, or use train()"
+                f"for {module._get_name()}; they share one only if compile() "
+                "gets a DistributedDataParallel on CPUs. Leave out ranks= and "
+                "the other options of plans, or use train()"
             )
         return {}
 
@@ -281,9 +283,14 @@ class Compiler:
             self._note_change(known, difference)
             known.learn(call)
             call = Call(module, forward, args, kwargs, known.variables)
-        # A checkpoint around this call must not count what the rehearsal saves.
-        with in_pytorch(), saved_tensors_hooks(lambda x: x, lambda x: x):
-            made = self._add_variant(known, call, cause, broken)
+        try:
+            # A checkpoint around the call must not get what the rehearsal saves.
+            with in_pytorch(), saved_tensors_hooks(lambda x: x, lambda x: x):
+                made = self._add_variant(known, call, cause, broken)
+        except SetUpError:
+            if known.has_set_up:
+                raise
+            made, known.has_set_up = None, True
         return made or _Way.IN_PYTORCH, call
 
     def _way_of(
@@ -306,9 +313,8 @@ class Compiler:
         if subject is not None and len(known.changes) >= _MOST_CHANGES:
             raise InputError(
                 "each call would need a new trace, now because "
-                f"{difference.text}; keep "
-                "what changes in a tensor or a float, or change it outside "
-                "forward()"
+                f"{difference.text}; keep what changes in a tensor or a float, "
+                "or change it outside forward()"
             )
 
     def _record(
@@ -344,6 +350,9 @@ class Compiler:
         flags = options.flags_for(settings, weights, recording.regions) | dict(
             plan
         )
+        # The trace has lost the checkpoints, whose memory the script counts on.
+        if recording.names.has_checkpoints and settings.has_gradients:
+            flags.setdefault("recompute", ["*"])
         graph = Graph(recording.model, flags, settings.device, options.threads)
         if any(x.graph.digest == graph.digest for x in broken):
             return None
@@ -389,20 +398,27 @@ class Compiler:
     def _give_up(self, known: _Known, module: nn.Module, cause: str) -> None:
         text = (
             f"{module._get_name()} would exceed "
-            f"max_compilations={self._options.max_compilations}, "
-            f"now because {cause}; pad the batches to a few shapes, or raise "
-            "that limit"
+            f"max_compilations={self._options.max_compilations}, now because "
+            f"{cause}; pad the batches to a few shapes, or raise that limit"
         )
         if self._options.is_strict:
             raise InputError(text)
         known.is_full = True
         warnings.warn(
-            f"further kinds of calls run in PyTorch, since {text}", stacklevel=1
+            f"further kinds of calls run in PyTorch, since {text}",
+            stacklevel=_depth_of_script(),
         )
 
     def _say(self, line: str) -> None:
         if line and not (isinstance(line, Routine) and self._options.is_quiet):
             print(line, flush=True)
+
+
+def _depth_of_script() -> int:
+    """Returns the stack level at which a warning points to the module's call."""
+    frames = traceback.walk_stack(sys._getframe(1))
+    files = enumerate((x.f_code.co_filename for x, _ in frames), start=1)
+    return next((depth for depth, file in files if is_of_model(file)), 1)
 
 
 def _kind_of(module: nn.Module) -> Hashable:

@@ -12,6 +12,7 @@ assigned, with a `Ref` in place of each tensor. A compiled call fills these in.
 """
 
 import contextlib
+import contextvars
 import dataclasses
 import enum
 import signal
@@ -38,6 +39,10 @@ _LASTING = (
     types.ModuleType,
     types.BuiltinFunctionType,
 )
+
+
+class SetUpError(InputError):
+    """`forward` changes its module in a way that only a first call might."""
 
 
 class Source(enum.IntEnum):
@@ -239,12 +244,30 @@ class DryRun:
                 place.put(value)
             with DisableTorchFunction():
                 reach = Reach(self._roots)
+                variables = contextvars.copy_context().items()
+                context = Reach(
+                    {"self": None}
+                    | {
+                        k.name: x
+                        for k, x in variables
+                        if nests.is_collection(x)
+                    }
+                )
             self.reached |= reach.ids
-            undo.callback(_restore, reach.held, mode.names)
+            undo.callback(_restore, reach.held + context.held, mode.names)
             with mode, mode.names.collecting():
                 result = forward(*args, **kwargs)
             self._made.result = self._template(result, "result")
-            self._note_edits(reach.held, mode.names)
+            try:
+                self._note_edits(reach.held, mode.names)
+            except InputError as error:
+                raise SetUpError(str(error)) from None
+            # These hold other objects in each call, which no template can name.
+            for held in context.held:
+                if _own_changes(held, held.read(), mode.names):
+                    raise InputError(
+                        f"forward() changes the context variable '{held.path}'"
+                    )
         return self._made
 
     def _template(self, value: Any, name: str) -> Any:
@@ -262,8 +285,7 @@ class DryRun:
                 raise InputError(
                     f"forward() makes '{nests.spell(name, path)}' a "
                     f"{type(leaf).__name__}, expected tensors and numbers, "
-                    "also "
-                    "in tuples, lists, dicts and objects"
+                    "also in tuples, lists, dicts and objects"
                 )
             if ref.source is Source.OUTPUT:
                 made.named[nests.spell(name, path)] = ref.index

@@ -150,10 +150,9 @@ class Execution:
             if operands[index]._version != version:
                 raise RuntimeError(
                     f"the input '{self.recording.operand_names[index]}' of a "
-                    "compiled "
-                    "module has been modified by an in-place operation, and "
-                    "this "
-                    "backward pass needs it; give the module a clone"
+                    "compiled module has been modified by an in-place "
+                    "operation, and this backward pass needs it; give the "
+                    "module a clone"
                 )
         for index in {
             *self.variant.changed_by(self._library),
@@ -228,10 +227,8 @@ class Execution:
         if cause := next(filter(causes.get, causes), ""):
             raise InputError(
                 f"a gradient with create_graph=True passes through {name}, "
-                "which "
-                f"{cause}, so that PyTorch cannot repeat the compiled call; "
-                "leave "
-                "this module uncompiled"
+                f"which {cause}, so that PyTorch cannot repeat the compiled "
+                "call; leave this module uncompiled"
             )
         variant.needs_pytorch = True
         operands = self._operands_as_before()

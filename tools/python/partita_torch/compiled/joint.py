@@ -83,6 +83,11 @@ class Replicas:
         self._wrapper: Any = weakref.proxy(wrapper)
         self._options, self._admit = options, admit
         self.peers = Peers(wrapper.process_group)
+        if (ranks := options.plan.get("ranks", 1)) not in (1, self.peers.size):
+            raise InputError(
+                f"ranks= is {ranks}, but each of DDP's {self.peers.size} "
+                "processes is one rank; leave ranks= out"
+            )
         self._machine: str | None = None
         # A variant without a graph cannot be joint.
         self._graphs: weakref.WeakKeyDictionary[Variant, Graph | None] = (
@@ -217,9 +222,9 @@ class Replicas:
             if x.name in data
         ]
         flags = {
-            "ranks": size,
             **graph.flags,
             **self._options.plan,
+            "ranks": size,
             "batch": size,
             "shape": shapes,
         }
@@ -420,10 +425,8 @@ class _JointExecution(Execution):
         if not library and self.variant.graph.draws:
             raise InputError(
                 "this backward pass needs each process's own gradients, but "
-                "the processes "
-                "have drawn their dropout masks together; compile the module "
-                "before "
-                "DistributedDataParallel wraps it"
+                "the processes have drawn their dropout masks together; "
+                "compile the module before DistributedDataParallel wraps it"
             )
         own = super()._library_for_backward(wanted, blocks)
         return library or own

@@ -141,8 +141,7 @@ class Options:
         if self.target not in (None, device.type):
             raise InputError(
                 f"target= is {self.target!r}, but a compiled module runs where "
-                "its "
-                f"weights are, on {device}; move the module, or use train()"
+                f"its weights are, on {device}; move the module, or use train()"
             )
 
     def flags_for(

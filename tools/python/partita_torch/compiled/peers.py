@@ -110,8 +110,7 @@ class Peers:
         if any(x[0] != own[0] for x in found):
             raise RuntimeError(
                 f"this process is at {subject} of a compiled module, and "
-                "another is "
-                "not; all processes of DDP must take the same passes"
+                "another is not; all processes of DDP must take the same passes"
             )
         return all(x[1] == own[1] for x in found), found[0][2]
 

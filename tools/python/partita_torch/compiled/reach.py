@@ -26,8 +26,10 @@ from typing import Any
 
 import numpy as np
 import torch
+import torch.utils.checkpoint
 
 from ..digests import digest_of
+from ..exporting import libraries
 from ..exporting.snapshot import (
     ABSENT,
     Holder,
@@ -39,7 +41,8 @@ from ..exporting.snapshot import (
 from ..exporting.source_lines import is_of_model, is_users
 from ..workers.readers import MOST_ITEMS
 
-_OF_LAYERS = f"{torch.nn.__path__[0]}/"
+# The exporter has its own code for some layers of libraries.
+_OF_LAYERS = tuple(f"{x.__path__[0]}/" for x in (torch.nn, libraries))
 HOOKS = (
     "_backward_hooks",
     "_backward_pre_hooks",
@@ -47,7 +50,14 @@ HOOKS = (
     "_forward_pre_hooks",
 )
 # The tracer replaces the code that reads these, so `Names` would miss them.
-_OF_MODULES = "_buffers", "_modules", "_parameters", "forward", *HOOKS
+_OF_MODULES = (
+    "_buffers",
+    "_modules",
+    "_parameters",
+    "forward",
+    "training",
+    *HOOKS,
+)
 
 
 def digest_of_array(array: np.ndarray[Any, Any]) -> str:
@@ -61,6 +71,7 @@ class Names:
     def __init__(self) -> None:
         self._all = set(_OF_MODULES)
         self._reads_all = False
+        self.has_checkpoints = False
         self._code: set[types.CodeType] = set()
         # These globals of the user's have `_getattr` in place of the builtin.
         self._scopes: list[dict[str, Any]] = []
@@ -80,8 +91,11 @@ class Names:
             if is_of_model(file) or file.startswith(_OF_LAYERS):
                 texts = (x for x in code.co_consts if isinstance(x, str))
                 self._all.update(names, texts, [code.co_name])
+            self.has_checkpoints |= file == torch.utils.checkpoint.__file__
             if is_users(file):
-                self._reads_all |= not names.isdisjoint(("vars", "__dict__"))
+                self._reads_all |= not names.isdisjoint(
+                    ("setattr", "vars", "__dict__")
+                )
             if (
                 is_of_model(file)
                 and "getattr" in names - frame.f_globals.keys()

@@ -223,9 +223,8 @@ class _Rehearsal:
         )
         return (
             f"in the rehearsal, {subject} is off by {errors[first]:.3g}, and "
-            "in PyTorch "
-            f"has the norm {sizes.get(first, 0):.3g}; rehearse=False skips "
-            "this comparison"
+            f"in PyTorch has the norm {sizes.get(first, 0):.3g}; "
+            "rehearse=False skips this comparison"
         )
 
 

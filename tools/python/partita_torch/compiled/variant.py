@@ -125,7 +125,7 @@ class Variant:
         recording = self.recording
         if call.settings != recording.settings:
             return Difference(
-                None, "the device, autocast or the mode of gradients is another"
+                None, call.settings.difference_from(recording.settings)
             )
         if call.flat.form != self._form:
             return Difference("form", "the arguments are nested in another way")
@@ -157,9 +157,11 @@ class Variant:
             ]
             if index == len(names):
                 return Difference(None, "other weights are tied")
-            return Difference(
-                None, f"{names[index]} is now {in_words(self._state()[index])}"
+            tensor = self._state()[index]
+            now = in_words(tensor) + " without gradients" * (
+                not tensor.requires_grad
             )
+            return Difference(None, f"{names[index]} is now {now}")
         if not all(torch.equal(*each) for each in recording.constants):
             return Difference(
                 "constant", "a tensor that is compiled in has changed"

@@ -109,6 +109,8 @@ def _eager_failure(
     try:
         with untouched(module), mode:
             torch.func.functional_call(module, *fakes)
+    except InputError:
+        raise
     except Exception as error:
         if re.search(_NEEDS_VALUES, repr(_root(error))):
             return None

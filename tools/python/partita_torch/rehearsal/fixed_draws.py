@@ -36,7 +36,8 @@ _KINDS = {
 
 @functools.cache
 def _tables() -> dict[str, torch.Tensor]:
-    order = torch.randperm(_PERIOD, generator=torch.Generator().manual_seed(0))
+    generator = torch.Generator().manual_seed(0)
+    order = torch.randperm(_PERIOD, generator=generator, device="cpu")
     uniform = (order + 0.5).float() / _PERIOD
     return {"uniform": uniform, "normal": torch.special.ndtri(uniform)}
 
