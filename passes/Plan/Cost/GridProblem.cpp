@@ -418,6 +418,32 @@ bool GridProblem::takesMemory(const Tensor &tensor) const {
               .isSilent;
 }
 
+/// Returns the seconds that a function spends on a weight beyond its sync,
+/// since the caller's layout is not the plan's. For example, tensor parallelism
+/// needs no sync, but a caller with whole weights still gets the whole
+/// gradient.
+static double secondsForCaller(GridCost &cost, nn::CallerLayout caller,
+                               const BitLayout &gradient, double bytes,
+                               bool isReduced) {
+  const Axes cut = gradient.cutAxes();
+  const double joining = cost.bucketedCall(
+      cost::CallKind::all_gather, bytes * double(cost.partsOf(cut)), cut);
+  // An all-reduce is priced already, and half of it sends the weight instead.
+  const double sending =
+      cost.bucketedCall(cost::CallKind::all_gather, bytes, gradient.partial);
+  const double once = isReduced ? 0 : sending;
+  if (caller == nn::CallerLayout::replicated)
+    return joining;
+  if (caller == nn::CallerLayout::first)
+    return 2 * joining + once;
+  // Both passes fetch the weight from its rows, and the gradient returns there.
+  const bool liesInRows = gradient.dims.empty() || gradient.dims[0] == cut;
+  return once + sending +
+         (liesInRows
+              ? 0
+              : 3 * cost.bucketedCall(cost::CallKind::exchange, bytes, cut));
+}
+
 GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
                                             LayoutId gradient,
                                             const Factors &factors) {
@@ -437,6 +463,13 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
       work->updateShare * cost.stream(bytes * (3 + 2 * parameter.stateFactor +
                                                (parameter.hasCopy ? 0.5 : 0)));
   SyncCost made{factors.seconds * work->extraMatmuls, update, update};
+  // A function has no update.
+  if (graph.callerLayout) {
+    made.update = 0;
+    made.overlapped =
+        secondsForCaller(cost, *graph.callerLayout, cost.layout(gradient),
+                         bytes, definition.reducesGradient());
+  }
   // The norm reads the gradient once more, and no update overlaps anything.
   if (graph.needsGradientNorm) {
     made.tail = update + work->updateShare * cost.stream(bytes);

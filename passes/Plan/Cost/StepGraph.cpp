@@ -651,6 +651,8 @@ StepGraph readStep(ModuleOp module, bool ties,
   });
   graph.wireShare = areHalved ? 1 : dist::wireShareOf(module);
   graph.rowTokens = tokensOfSample(module);
+  if (const auto form = nn::FunctionForm::of(module))
+    graph.callerLayout = form->weights;
   graph.offloads = module->hasAttr(dist::kOffloadAttr);
   if (auto sizes =
           module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr))

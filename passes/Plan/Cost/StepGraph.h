@@ -45,6 +45,7 @@
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/Function.h"
 #include "dialects/NN/IR/IterationSpace.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "passes/Analysis/Cost/OpCost.h"
@@ -244,6 +245,8 @@ struct StepGraph {
   /// Whether the step offloads to host memory, so that equal devices on
   /// different hosts may differ.
   bool offloads = false;
+  /// How the caller of a function has the weights and gets their gradients.
+  std::optional<nn::CallerLayout> callerLayout;
   /// The tokens in one sample, which is one row of a batch of text.
   int64_t rowTokens = 0;
 
