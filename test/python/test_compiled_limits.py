@@ -118,6 +118,15 @@ def test_other_mistakes():
         compiled(network(), target="cuda")(X)
 
 
+@pytest.mark.parametrize(
+    ("device", "advice"), [("cpu", "TMPDIR"), ("cuda", "upgrade PyTorch")]
+)
+def test_a_library_that_cannot_be_loaded(device, advice, tmp_path):
+    (path := tmp_path / "module.so").touch()
+    with pytest.raises(InputError, match=f"cannot be loaded .*{advice}"):
+        function.Library(path, torch.device(device), None, None)
+
+
 def test_the_limit_of_compilations():
     module = network()
     strict, lenient = (

@@ -240,6 +240,22 @@ def _devices_for(ranks: int, home: torch.device) -> list[torch.device]:
     return [home, *(x for x in gpus if x != home)][:ranks]
 
 
+def _load(path: Path, device: torch.device) -> c.CDLL:
+    """The loader binds all symbols at once, so no older library goes unnoticed."""
+    try:
+        return c.CDLL(str(path))
+    except OSError as error:
+        advice = "set TMPDIR to a folder in which programs may run"
+        if device.type == "cuda":
+            advice = (
+                "it uses the cuBLAS, cuDNN and NCCL that PyTorch "
+                f"{torch.__version__} has loaded; upgrade PyTorch, or use train()"
+            )
+        raise InputError(
+            f"the compiled module cannot be loaded ({error}); {advice}"
+        ) from None
+
+
 def _close(library: c.CDLL, handle: c.c_void_p, owner: int) -> None:
     # A forked child lacks the threads that this would wait for.
     if os.getpid() == owner:
@@ -264,7 +280,7 @@ class Library:
         peers: Peers | None,
     ) -> None:
         self._peers, self._owner = peers, os.getpid()
-        self._c = c.CDLL(str(path))
+        self._c = _load(path, home)
         self._c.partita_error.restype = c.c_char_p
         self._c.partita_describe.restype = c.POINTER(interface.Description)
         first = self._describe(0)
