@@ -8,6 +8,7 @@ values and temporaries are all tensors of PyTorch's allocator.
 
 import ctypes as c
 import dataclasses
+import mmap
 import os
 import threading
 import weakref
@@ -23,7 +24,8 @@ from . import c_interface as interface
 from .c_interface import Kind
 from .peers import Peers
 
-_ALIGNMENT = 16
+_ALIGNMENT, _HUGE_PAGE = 16, 1 << 21
+_LIBC = c.CDLL(None)
 # These are by DLPack's code and the number of bits.
 _TYPES = {
     (0, 8): torch.int8,
@@ -99,6 +101,17 @@ class Listed:
     # This is the shape of the whole tensor, of which the rank has some `rows`.
     shape: tuple[int, ...]
     rows: slice | None
+
+
+def _new(result: Listed, device: torch.device) -> Tensor:
+    """Asks for huge pages on the host, where each new page costs a fault."""
+    tensor = torch.empty(result.shape, dtype=result.dtype, device=device)
+    skipped = -tensor.data_ptr() % _HUGE_PAGE
+    size = (tensor.nbytes - skipped) // _HUGE_PAGE * _HUGE_PAGE
+    if tensor.is_cpu and size > 0:
+        start = c.c_void_p(tensor.data_ptr() + skipped)
+        _LIBC.madvise(start, c.c_size_t(size), mmap.MADV_HUGEPAGE)
+    return tensor
 
 
 def _fitted(tensor: Tensor, dtype: torch.dtype, device: torch.device) -> Tensor:
@@ -407,9 +420,7 @@ class Library:
         tensors, outputs, copied = {}, {}, []
         for each in first.forward:
             if each.kind is Kind.OUTPUT:
-                outputs[each.name] = tensor = torch.empty(
-                    each.shape, dtype=each.dtype, device=first.device
-                )
+                outputs[each.name] = tensor = _new(each, first.device)
             else:
                 tensor = _fitted(
                     real := given[each.name], each.dtype, first.device
@@ -450,9 +461,7 @@ class Library:
                 each.name
             )
             if each.kind in _GRADIENTS:
-                gradients[each.name] = tensor = torch.empty(
-                    each.shape, dtype=each.dtype, device=first.device
-                )
+                gradients[each.name] = tensor = _new(each, first.device)
             elif given is None and each.kind is Kind.OUTPUT_GRADIENT:
                 tensor = torch.zeros(
                     each.shape, dtype=each.dtype, device=first.device
