@@ -5,7 +5,7 @@
 Both get the same cores, and make their batches on them. The exit code is 1 if
 the losses or the metrics differ. With --shapes, only the time from the call to its
 first step is measured, each time in a new process and without caches. With
---compile, the call is set beside the loop with a compiled step.
+--compile, the script keeps its loop, and compiles its module.
 """
 
 import argparse
@@ -84,6 +84,16 @@ def by_call(
     return lines
 
 
+def by_compiled_loop(
+    script: Script, folder: str, log: io.StringIO, **options: Any
+) -> Lines:
+    partita_torch.compile(
+        script["module"], **options, cache_dir=f"{folder}/cache"
+    )
+    with contextlib.redirect_stdout(log):
+        return by_loop(script)
+
+
 def kill_after(
     steps: int, script: Script, folder: str, **options: Any
 ) -> float:
@@ -145,13 +155,14 @@ def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
     """Returns the step of the loop and of the call, the call's positions, the rest
     of its time, and how far their results differ."""
     theirs = by_loop(new_script(name))
+    train = by_compiled_loop if arguments.compile else by_call
     script, log, began = new_script(name), io.StringIO(), time.perf_counter()
     with tempfile.TemporaryDirectory(dir=arguments.folder) as folder:
         try:
-            ours = by_call(script, folder, log, ranks=arguments.ranks)
+            ours = train(script, folder, log, ranks=arguments.ranks)
         finally:
             (arguments.folder / f"script-{name}.log").write_text(log.getvalue())
-    rest = time.perf_counter() - began - column(ours, "seconds")[-1]
+    rest = time.perf_counter() - began - STEPS * step_seconds(ours)
     return (
         step_seconds(theirs),
         step_seconds(ours),
@@ -161,88 +172,12 @@ def measure(name: str, arguments: argparse.Namespace) -> tuple[float, ...]:
     )
 
 
-def seconds_to_read(script: Script, folder: str) -> tuple[float, float]:
-    """Returns the time to fetch the weights, and that of torch.save after it."""
-    began = time.perf_counter()
-    state = script["module"].state_dict()
-    fetched = time.perf_counter()
-    torch.save(state, f"{folder}/weights.pt")
-    return fetched - began, time.perf_counter() - fetched
-
-
-def measure_compiled(
-    name: str, arguments: argparse.Namespace
-) -> tuple[float, ...]:
-    """Returns the step of the call and of the compiled loop, the script's own CPU
-    time in that, the times of `seconds_to_read`, and how far the losses differ."""
-    with tempfile.TemporaryDirectory(dir=arguments.folder) as folder:
-        theirs = by_call(
-            new_script(name), folder, io.StringIO(), ranks=arguments.ranks
-        )
-        script, steps, own_seconds = new_script(name), [], []
-        script.pop("compute_metrics", None)
-
-        def compiled(body: Any) -> Any:
-            steps.append(
-                partita_torch.compile(
-                    body, ranks=arguments.ranks, cache_dir=f"{folder}/cache"
-                )
-            )
-            return timed
-
-        def timed(batch: Any) -> Any:
-            began = time.thread_time()
-            loss = steps[0](batch)
-            own_seconds.append(time.thread_time() - began)
-            return loss
-
-        with contextlib.redirect_stdout(io.StringIO()):
-            ours = loop(
-                script,
-                partita_torch.SeededLoader(script["dataset"]),
-                decorate=compiled,
-            )
-        reading = seconds_to_read(script, folder)
-        steps[0].close()
-    theirs = [x for x in theirs if "loss" in x]
-    return (
-        step_seconds(theirs),
-        step_seconds(ours),
-        statistics.mean(own_seconds[WARM_UP:]),
-        *reading,
-        largest_difference(ours, theirs),
-    )
-
-
-def print_compiled_steps(arguments: argparse.Namespace) -> None:
-    print(
-        "| script | train, ms | compile, ms | ratio | of it in Python, ms | fetching the weights, ms | torch.save, ms | largest difference |"
-    )
-    for name in arguments.scripts:
-        rounds = [
-            measure_compiled(name, arguments) for _ in range(arguments.rounds)
-        ]
-        *times, differences = zip(*rounds, strict=True)
-        call, own, python, fetch, save = (
-            1e3 * statistics.median(x) for x in times
-        )
-        print(
-            f"| {name} | {call:.4g} | {own:.4g} | {own / call:.2f} | {python:.2g} | {fetch:.3g} | {save:.3g} | {max(differences):.1e} |",
-            flush=True,
-        )
-        if not max(differences) <= TOLERANCE:
-            sys.exit("bench: error: a compiled step does not follow the call")
-
-
 def run(arguments: argparse.Namespace) -> None:
     arguments.folder.mkdir(parents=True, exist_ok=True)
     os.environ["PATH"] = f"{arguments.build.resolve()}/bin:{os.environ['PATH']}"
     print(
         f"{processor()}, {torch.get_num_threads()} threads against {arguments.ranks} rank(s)"
     )
-    if arguments.compile:
-        print_compiled_steps(arguments)
-        return
     if arguments.shapes:
         print_first_steps(arguments)
         return

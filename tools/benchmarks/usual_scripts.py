@@ -9,7 +9,6 @@ call replaces. Steps draw nothing themselves, so that both get the same draws.
 import pydoc_data.topics
 import runpy
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -319,15 +318,12 @@ SCRIPTS = {
 
 
 def loop(
-    script: Script,
-    loader: Any,
-    steps: int = STEPS,
-    decorate: Callable[[Any], Any] = lambda body: body,
+    script: Script, loader: Any, steps: int = STEPS
 ) -> list[dict[str, float]]:
     """Returns lines like those of a run's metrics."""
     model, lines = script["module"].train(), list[dict[str, float]]()
-
-    def body(batch: Any) -> torch.Tensor:
+    batches = (batch for _ in range(steps) for batch in loader)
+    for done, batch in zip(range(1, steps + 1), batches, strict=False):
         model.zero_grad()
         result = script["step"](model, batch)
         loss = getattr(result, "loss", result)
@@ -338,12 +334,6 @@ def loop(
             )
         for each in script["optimizer"]:
             each.step()
-        return loss
-
-    learn = decorate(body)
-    batches = (batch for _ in range(steps) for batch in loader)
-    for done, batch in zip(range(1, steps + 1), batches, strict=False):
-        loss = learn(batch)
         for each in script["scheduler"]:
             if hasattr(each, "step_update"):
                 each.step_update(done)
