@@ -15,9 +15,9 @@ def call(script, is_restart):
     """Returns the losses of the steps and of the evaluations."""
     f, options = script.features, _options(script.features)
     if f.compiles:
-        # The stand-in has one GPU.
+        # The stand-in has one GPU, and under DDP the processes are the ranks.
         kept = ["threads", "cache_dir", "search"] + ["ranks"] * (
-            f.device == "cpu"
+            f.device == "cpu" and f.processes == 1
         )
         plan = {x: options[x] for x in kept if x in options}
         plan.update([f.plan.split("=")] if f.plan else [])
