@@ -129,6 +129,8 @@ class Compiler:
             weakref.WeakKeyDictionary()
         )
         self._functions: weakref.WeakSet[Function] = weakref.WeakSet()
+        # This outlives its module, since a step may get a new one in each call.
+        self._latest: Function | None = None
         # Modules of these kinds have failed, and so would their like.
         self._unfit: set[Hashable] = set()
         # These are by the modules inside the DDP wrappers.
@@ -142,6 +144,8 @@ class Compiler:
             for known in self._known.values():
                 for each in known.variants:
                     each.close()
+            if self._latest:
+                self._latest.close()
             SPARE_BLOCKS.clear()
 
     def call(
@@ -393,6 +397,7 @@ class Compiler:
         functions.add(function)
         self.compilations += function not in self._functions
         self._functions.add(function)
+        self._latest = function
         return True
 
     def _give_up(self, known: _Known, module: nn.Module, cause: str) -> None:
