@@ -14,9 +14,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 KINDS = {"speed", "memory", "recovery", "relay", "asked"}
-# These break the rule. The list may only shrink.
-FAULTS = {"effects.py": 1, "recording.py": 2}
-FAULTS |= {"translation.py": 2, "variants.py": 1}
 LITERAL = r'"(?:[^"\\\n]|\\.)*"'
 PREFIX = r"(partita: )?warning: "
 CPP_WARNING = re.compile(
@@ -93,9 +90,8 @@ def test_each_warning_is_listed():
     assert not listed - found, "remove these from warnings.txt"
 
 
-def test_no_further_warning_speaks_of_the_result():
-    others = (x for x, _, kind in listed_warnings() if kind not in KINDS)
-    assert Counter(Path(each).name for each in others) == FAULTS
+def test_no_warning_speaks_of_the_result():
+    assert {kind for _, _, kind in listed_warnings()} <= KINDS
 
 
 def test_warnings_are_found_in_each_form():
