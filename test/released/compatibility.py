@@ -23,6 +23,8 @@ from pathlib import Path
 import numpy as np
 
 OPTIMIZER = ["--optimizer", "adam", "--lr", "0.003"]
+# CHANGELOG.md has the upgrade step for each of these flags.
+REMOVED = {"--commands"}
 RELEASE, MODEL, BUILD, WORKDIR = map(Path, sys.argv[1:5])
 
 
@@ -89,7 +91,7 @@ def check_flags():
         name, *flags = line.split()
         tool = [any_program()] if name == "PROGRAM" else ["partita", name]
         words = set(re.findall(r"[\w-]+", run(*tool, "--help")))
-        assert words.issuperset(flags), (name, set(flags) - words)
+        assert set(flags) - words <= REMOVED, (name, set(flags) - words)
 
 
 def check_weights():
