@@ -121,8 +121,8 @@ const PartitaDescription *partita_describe(int rank);
 typedef enum {
   /// The handle has all ranks, and runs them as threads.
   PARTITA_THREADS = 0,
-  /// With the connections below, a handle has one rank, and all ranks make the
-  /// same calls in the same order.
+  /// Over MPI, NCCL or the caller's messages, each handle has one rank. All
+  /// ranks must then make the same calls in the same order.
   PARTITA_MPI = 1,
   PARTITA_NCCL = 2,
   PARTITA_MESSAGES = 3

@@ -254,7 +254,7 @@ def _devices_for(ranks: int, home: torch.device) -> list[torch.device]:
 
 
 def _load(path: Path, device: torch.device) -> c.CDLL:
-    """The loader binds all symbols at once, so no older library goes unnoticed."""
+    """ctypes binds all symbols at once, so a missing one fails here."""
     try:
         return c.CDLL(str(path))
     except OSError as error:

@@ -295,7 +295,8 @@ class Recorder:
             ):
                 templates = dry.run(call.forward, calls)
         finally:
-            # A placeholder may be the cause of an error.
+            # Even a failed trace is repeated if it has found new operands, since
+            # their placeholders may have caused the error.
             self._loose += calls.loose
             found = [form for _, form in calls.draws]
             lacks_draws = found != self._draws[: len(found)]
