@@ -13,9 +13,6 @@
 #include "runtime/io/OutputFile.h"
 #include "tools/launcher/Run/Privacy.h"
 #include "tools/launcher/Run/RunDirectory.h"
-#include "llvm/ADT/ScopeExit.h"
-#include "llvm/Support/FileSystem.h"
-#include <unistd.h>
 
 namespace partita::launch {
 
@@ -43,25 +40,14 @@ llvm::Expected<bool> CachedBuild::provide(
     if (target.isLibrary)
       key.add(Flags{{{"name", name}}});
     const ProgramCache cache(folder);
-    // The processes of a script all ask at once, and one builds for them.
-    // Without the lock they only repeat that work.
-    const std::string lockPath = joinPath(folder, key.str() + ".lock");
-    int lock = -1;
-    if (!llvm::sys::fs::openFileForWrite(lockPath, lock))
-      std::ignore = llvm::sys::fs::lockFile(lock);
-    auto unlock = llvm::make_scope_exit([&] {
-      unlink(lockPath.c_str());
-      close(lock);
+    cache.provide(key, [&](const std::string &program) {
+      const std::string named =
+          std::filesystem::path(program).replace_filename(name);
+      if (!build(named))
+        throw ReportedFailure();
+      std::filesystem::rename(named, program);
+      std::filesystem::rename(named + ".src", program + ".src");
     });
-    if (!cache.has(key))
-      cache.add(key, [&](const std::string &program) {
-        const std::string named =
-            std::filesystem::path(program).replace_filename(name);
-        if (!build(named))
-          throw ReportedFailure();
-        std::filesystem::rename(named, program);
-        std::filesystem::rename(named + ".src", program + ".src");
-      });
     if (directory.empty())
       refuseForeign(joinPath(folder, key.str()), kCacheAdvice);
     cache.install(key, absolutePath(followLinks(output)));

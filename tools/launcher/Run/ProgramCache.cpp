@@ -154,9 +154,7 @@ bool ProgramCache::has(const CacheKey &key) const {
          fileExists(entry / "train.src/weights.safetensors");
 }
 
-void ProgramCache::add(
-    const CacheKey &key,
-    llvm::function_ref<void(const std::string &)> build) const {
+void ProgramCache::add(const CacheKey &key, Build build) const {
   std::string entry = directory / key.str();
   llvm::SmallString<8> suffix;
   llvm::sys::fs::createUniquePath(".%%%%%%", suffix, /*MakeAbsolute=*/false);
@@ -172,6 +170,22 @@ void ProgramCache::add(
   if (!has(key))
     throw Error("cannot write '" + entry + "': " + error.message());
   evict();
+}
+
+bool ProgramCache::provide(const CacheKey &key, Build build) const {
+  // Without the lock, the processes only repeat the work.
+  const std::string lockPath = directory / (key.str() + ".lock");
+  int lock = -1;
+  if (!llvm::sys::fs::openFileForWrite(lockPath, lock))
+    std::ignore = llvm::sys::fs::lockFile(lock);
+  auto unlock = llvm::make_scope_exit([&] {
+    unlink(lockPath.c_str());
+    close(lock);
+  });
+  if (has(key))
+    return false;
+  add(key, build);
+  return true;
 }
 
 void ProgramCache::install(const CacheKey &key,

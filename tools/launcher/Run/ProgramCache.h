@@ -53,10 +53,15 @@ public:
   explicit ProgramCache(std::filesystem::path directory)
       : directory(std::move(directory)) {}
 
+  /// Writes PROGRAM and PROGRAM.src, or throws.
+  using Build = llvm::function_ref<void(const std::string &program)>;
+
   bool has(const CacheKey &key) const;
-  /// `build` writes PROGRAM and PROGRAM.src, or throws. Evicts old programs.
-  void add(const CacheKey &key,
-           llvm::function_ref<void(const std::string &program)> build) const;
+  /// Builds the program even if the cache has it, and evicts old programs.
+  void add(const CacheKey &key, Build build) const;
+  /// Adds a missing program, and returns true if this process has built it. Of
+  /// several that ask at once, one builds and the others wait.
+  bool provide(const CacheKey &key, Build build) const;
   /// Replaces `program` and its source with those of `key`.
   void install(const CacheKey &key, const std::string &program) const;
 

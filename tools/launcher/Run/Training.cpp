@@ -325,24 +325,25 @@ void Supervisor::provideProgram(const Placement &placement) {
         return flag.name == "--save-temps" ||
                llvm::StringRef(flag.name).starts_with("--mlir-");
       });
-  if (cache.has(key) && !showsCompiler)
-    training.say("cached", "program " + key.str());
-  else
-    cache.add(key, [&](const std::string &program) {
-      training.say("compiling", "program " + key.str());
-      auto before = std::chrono::steady_clock::now();
-      Process compiler([&] {
-        return training.compile(placement.options, build, program) ? kSuccess
-                                                                   : kFailure;
-      });
-      int code = compiler.wait(throwIfInterrupted);
-      throwIfInterrupted();
-      if (code != kSuccess)
-        throw Error("the compiler failed with exit code " +
-                    std::to_string(code) +
-                    findShortagesHere(directory, /*forGpus=*/false));
-      compileSeconds = secondsSince(before);
+  auto compile = [&](const std::string &program) {
+    training.say("compiling", "program " + key.str());
+    auto before = std::chrono::steady_clock::now();
+    Process compiler([&] {
+      return training.compile(placement.options, build, program) ? kSuccess
+                                                                 : kFailure;
     });
+    int code = compiler.wait(throwIfInterrupted);
+    throwIfInterrupted();
+    if (code != kSuccess)
+      throw Error("the compiler failed with exit code " +
+                  std::to_string(code) +
+                  findShortagesHere(directory, /*forGpus=*/false));
+    compileSeconds = secondsSince(before);
+  };
+  if (showsCompiler)
+    cache.add(key, compile);
+  else if (!cache.provide(key, compile))
+    training.say("cached", "program " + key.str());
   if (training.cacheDirectory.empty())
     refuseForeign(joinPath(cacheFolder, key.str()), kCacheAdvice);
   // Compiling takes long, and a kill meanwhile must find nothing moved.
