@@ -3,7 +3,12 @@
 """A script for DDP and FSDP that compiles its modules. torchrun starts it, with its cases."""
 
 import contextlib
+import functools
+import json
+import os
 import sys
+from pathlib import Path
+from unittest import mock
 
 import pytest
 import torch
@@ -14,12 +19,14 @@ from own_loops import (
     batches,
     compiled,
     descend,
+    gradients,
     network,
     regression,
 )
 from partita_torch import InputError
 from torch import distributed, nn, optim
-from torch.distributed.fsdp import fully_shard
+from torch.distributed.device_mesh import init_device_mesh
+from torch.distributed.fsdp import MixedPrecisionPolicy, fully_shard
 from torch.nn.parallel import DistributedDataParallel
 
 
@@ -112,11 +119,28 @@ def derivatives():
     agrees(script, sync="all_reduce")
 
 
-def batch_norm():
+def adversarial():
+    """Only the joint function knows its dropout masks, so it serves the inputs too."""
+    model = DistributedDataParallel(
+        nn.Sequential(nn.Dropout(0.5), nn.Linear(4, 4, bias=False))
+    )
+    x = own_batches(rows=64)[0][0].requires_grad_()
+    y = compiled(model, sync="all_reduce")(x)
+    (slope,) = torch.autograd.grad(y.sum(), x, retain_graph=True)
+    # The module is linear in its input, whatever the mask is.
+    torch.testing.assert_close((slope * x).sum(1), y.sum(1))
+    assert 0.3 < (slope == 0).float().mean() < 0.7
+    with pytest.raises(InputError, match="autograd.grad under a shared plan"):
+        torch.autograd.grad(y.sum(), model.module[1].weight)
+
+
+def batch_norm(**settings):
     """Each process normalizes its own samples, and one evaluates by itself."""
+    seen = []
 
     def script(decorate):
-        model = DistributedDataParallel(network(norm=True))
+        model = DistributedDataParallel(network(norm=True), **settings)
+        seen[:] = [counting_buckets(model)]
         step = decorate(regression(model, optim.SGD(model.parameters(), 0.1)))
         data = own_batches(rows=6)
         losses = [step(*batch) for batch in data]
@@ -128,11 +152,100 @@ def batch_norm():
                 alone(data[0][0]) if distributed.get_rank() else 0,
             )
 
-    agrees(script)
+    agrees(script, grid=f"{distributed.get_world_size()}:model")
+    assert seen[0] == [False] * 3, seen
 
 
-def sharded():
-    """The units of FSDP are compiled, and the layer between them."""
+def own_buffers():
+    batch_norm(broadcast_buffers=False)
+
+
+def other_outputs():
+    """Each process takes the gradient of another output."""
+
+    def script(decorate):
+        model = DistributedDataParallel(
+            Net(lambda m, x: (h := m.a(x), m.b(h.tanh()))),
+            find_unused_parameters=True,
+        )
+        outputs = decorate(model.__call__)(own_batches()[0][0])
+        outputs[distributed.get_rank() % 2].square().sum().backward()
+        return gradients(model)
+
+    agrees(script, sync="all_reduce")
+
+
+def sharded_network(**policy):
+    """Five rows divide unevenly, and three processes leave one without rows."""
+    model = Net(
+        lambda m, x: m.b(m.a(m.tail(m.second(m.first(x)).tanh())).tanh()),
+        first=network(outputs=5, norm=True),
+        second=nn.Linear(5, 2),
+        tail=network(inputs=2),
+    )
+    model.second.bias.requires_grad_(False)
+    for each in model.first, [model.second, model.tail], model:
+        fully_shard(each, **policy)
+    return model
+
+
+def counting_gathers():
+    from torch.distributed.fsdp._fully_shard import _fsdp_param_group as groups
+
+    gather = groups.foreach_all_gather
+    return mock.patch.object(groups, "foreach_all_gather", side_effect=gather)
+
+
+def sharded(**plan):
+    """FSDP gathers only the root's weights, unless shapes differ or it accumulates."""
+    rank, gathers = distributed.get_rank(), []
+
+    def script(decorate):
+        model = sharded_network()
+        optimizer, results = optim.AdamW(model.parameters(), 0.02), []
+        forward, data = decorate(model.__call__), own_batches(6)
+        data[2] = batches(1, rows=4 + 2 * (rank == 1))[0]
+        gathers.clear()
+        for i, (x, y) in enumerate(data):
+            model.set_requires_gradient_sync(i != 3)
+            with counting_gathers() as gather:
+                loss = F.mse_loss(forward(x.requires_grad_()), y)
+                # The script finds the root's weights gathered, as under FSDP.
+                (loss + (x @ model.b.weight).square().mean()).backward()
+            gathers.append(gather.call_count)
+            if i != 3:
+                nn.utils.clip_grad_norm_(model.parameters(), 0.5)
+                optimizer.step()
+                optimizer.zero_grad()
+            results.append([loss, x.grad])
+        weights = [x.full_tensor() for x in model.parameters()]
+        return results, weights, [*model.buffers()]
+
+    agrees(script, **plan or dict(sync="factor_broadcast"))
+    assert gathers == [1, 1, 5, 5, 1, 1], gathers
+
+
+def sharded_tensor_parallel():
+    sharded(grid=f"{distributed.get_world_size()}:model")
+
+
+def sharded_in_bf16():
+    policy = MixedPrecisionPolicy(torch.bfloat16, torch.float32)
+
+    def script(decorate):
+        model = nn.Sequential(network(), network())
+        for each in *model, model:
+            fully_shard(each, mp_policy=policy)
+        y = decorate(model.__call__)(own_batches()[0][0])
+        y.float().square().mean().backward()
+        return y, [x.grad.full_tensor() for x in model.parameters()]
+
+    (step,) = agrees(script, 2e-2, sync="all_reduce")
+    assert step.compilations == 1
+
+
+def sharded_units():
+    """Without a plan, the units of a small module are compiled, and the layer between them."""
 
     def script(decorate):
         model = nn.Sequential(network(), nn.Linear(4, 4), network())
@@ -148,12 +261,83 @@ def sharded():
     assert step.compilations == 3
 
 
+def unequal():
+    """The first process is the slow one, and gets the smaller share of the work."""
+    rates = ["1 G"] + ["8 G"] * (distributed.get_world_size() - 1)
+    figures = {"memory": "8 GB", "bandwidth": "1000 GB/s"}
+    groups = [{"kind": f"cpu {x}", "flops": x} | figures for x in rates]
+    link = {"bandwidth": "1000 GB/s", "latency": "0.01 us"}
+    file = Path(f"machine-{distributed.get_rank()}.json")
+    file.write_text(json.dumps({"groups": groups, "links": {"between": link}}))
+    memories = []
+
+    def script(decorate):
+        layers = nn.Linear(4, 256), nn.Tanh(), nn.Linear(256, 256), nn.Tanh()
+        model = DistributedDataParallel(
+            nn.Sequential(*layers, nn.Linear(256, 4))
+        )
+        y = decorate(model.__call__)(own_batches(rows=64)[0][0])
+        memories.append(len(getattr(y.grad_fn, "saved_tensors", [[]])[0]))
+        y.square().mean().backward()
+        return y, gradients(model)
+
+    agrees(script, machine=file, search=None)
+    first = torch.tensor(memories[1])
+    distributed.broadcast(first, 0)
+    assert distributed.get_rank() == 0 or memories[1] > 2 * first, memories
+
+
+def on_gpus():
+    """Each process sees one GPU, and no later call makes its host wait for that."""
+    mesh, seen = init_device_mesh("cuda", (distributed.get_world_size(),)), []
+
+    def shard(model):
+        for each in model[0], model:
+            fully_shard(each, mesh=mesh)
+        return model
+
+    def script(decorate, wrap):
+        model = wrap(nn.Sequential(network(norm=True), nn.Linear(4, 4)).cuda())
+        forward = decorate(model.__call__)
+        optimizer = optim.SGD(model.parameters(), 0.1)
+        for i, (x, y) in enumerate(own_batches()):
+            x, y = x.cuda(), y.cuda()
+            torch.cuda.set_sync_debug_mode("error" if i else "default")
+            descend(optimizer, F.mse_loss(output := forward(x), y))
+            torch.cuda.set_sync_debug_mode("default")
+        seen.append("Passes" in output.grad_fn.name())
+        state = model.state_dict().values()
+        return output, [getattr(x, "to_local", x.detach)() for x in state]
+
+    objects = "torch.distributed.distributed_c10d._object_to_tensor"
+    with mock.patch(objects, side_effect=AssertionError):
+        for wrap in DistributedDataParallel, shard:
+            (step,) = agrees(
+                functools.partial(script, wrap=wrap),
+                sync="factor_broadcast",
+                threads=None,
+            )
+            assert step.compilations == 1
+    assert seen == [False, True] * 2
+
+
 def refusals():
     x, rank = own_batches()[0][0], distributed.get_rank()
     with pytest.raises(InputError, match="would make a plan of its own"):
         compiled(network(), ranks=2)(x)
     with pytest.raises(InputError, match=r"ranks= is 7, but each of DDP's"):
         compiled(DistributedDataParallel(network()), ranks=7)(x)
+    static = DistributedDataParallel(network(), static_graph=True)
+    with pytest.raises(
+        InputError, match="share a plan: DDP has a static graph"
+    ):
+        compiled(static, sync="all_reduce")(x)
+    sharded = fully_shard(network())
+    sharded.set_gradient_divide_factor(1.0)
+    with pytest.raises(
+        InputError, match="share a plan: FSDP has a divide factor"
+    ):
+        compiled(sharded, sync="all_reduce")(x)
     model = compiled(
         DistributedDataParallel(network()), sync="all_reduce", ranks=1
     )
@@ -163,7 +347,12 @@ def refusals():
 
 
 if __name__ == "__main__":
-    distributed.init_process_group("gloo")
+    distributed.init_process_group(
+        "gloo",
+        os.environ.get("STORE"),
+        rank=int(os.environ["RANK"]),
+        world_size=int(os.environ["WORLD_SIZE"]),
+    )
     for name in sys.argv[1:]:
         globals()[name]()
     print("is as under DDP", flush=True)

@@ -41,8 +41,16 @@ def test_ddp_script(cases, monkeypatch):
     ("cases", "count"),
     [
         ("loop", 2),
-        pytest.param("tensor_parallel batch_norm sharded", 3, marks=pytest.mark.full),
-        pytest.param("searched derivatives refusals", 2, marks=pytest.mark.full),
+        ("sharded", 2),
+        *(
+            pytest.param(cases, count, marks=pytest.mark.full)
+            for cases, count in [
+                ("tensor_parallel batch_norm own_buffers unequal", 3),
+                ("sharded sharded_tensor_parallel sharded_units", 3),
+                ("searched derivatives adversarial other_outputs", 2),
+                ("sharded_in_bf16 refusals", 2),
+            ]
+        ),
     ],
 )
 def test_compiled_steps(cases, count, monkeypatch):

@@ -560,7 +560,8 @@ def test_a_compiled_module_under_a_scaler():
         for x in torch.randn(3, 8, 4).cuda():
             optimizer.zero_grad()
             with torch.autocast("cuda", torch.float16):
-                loss = module(x).square().mean()
+                loss = (y := module(x)).square().mean()
+            assert y.dtype == torch.float16
             scaler.scale(loss).backward()
             scaler.step(optimizer)
             scaler.update()
@@ -568,3 +569,48 @@ def test_a_compiled_module_under_a_scaler():
         results.append({k: x.cpu() for k, x in module.state_dict().items()})
     assert "f16" in Path("train.cu").read_text()
     torch.testing.assert_close(*results, rtol=1e-2, atol=1e-3)
+
+
+@pytest.mark.full
+@pytest.mark.requires("emulation")
+@on_gpu
+def test_a_compiled_module_under_accelerate_in_fp16():
+    from accelerate import Accelerator
+
+    results = []
+    for decorate in lambda x: x, partita_torch.compile(strict=True):
+        torch.manual_seed(0)
+        accelerator = Accelerator(mixed_precision="fp16")
+        module = Net()
+        module, optimizer = accelerator.prepare(
+            module, torch.optim.SGD(module.parameters(), 0.1)
+        )
+        module = decorate(module)
+        for x in torch.randn(4, 8, 4).cuda():
+            optimizer.zero_grad()
+            accelerator.backward(module(x).square().mean())
+            optimizer.step()
+        results.append({k: x.cpu() for k, x in module.state_dict().items()})
+    Accelerator().state._reset_state(reset_partial_state=True)
+    assert "f16" in Path("train.cu").read_text()
+    torch.testing.assert_close(*results, rtol=1e-2, atol=1e-3)
+
+
+@pytest.mark.full
+@pytest.mark.requires("emulation")
+@pytest.mark.skipif(not torch.version.cuda, reason="needs PyTorch's CUDA build")
+def test_processes_with_one_gpu_each_share_a_plan():
+    variables = os.environ | stand_in_gpu.environment(".")
+    variables |= {"GLOO_SOCKET_IFNAME": "lo", "WORLD_SIZE": "2"}
+    variables["STORE"] = Path("store").absolute().as_uri()
+    processes = [
+        subprocess.Popen(
+            [sys.executable, "-m", "stand_in_gpu", "-m", "ddp_steps", "on_gpus"],
+            env=variables
+            | dict.fromkeys(
+                ["RANK", "CUDA_VISIBLE_DEVICES", "PARTITA_EMULATION_FIRST"], rank
+            ),
+        )
+        for rank in "01"
+    ]
+    assert [x.wait() for x in processes] == [0, 0]

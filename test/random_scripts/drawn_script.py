@@ -14,6 +14,7 @@ import torch.nn.functional as F
 from script_rows import Rows, fields_of
 from script_state import state_of
 from torch import nn
+from torch.distributed.fsdp import fully_shard
 from torch.utils.data import DataLoader
 
 
@@ -33,6 +34,8 @@ class Script:
         self.rank = int(os.environ["RANK"]) if f.processes > 1 else 0
         torch.manual_seed(f.seed)
         self._build_modules()
+        if f.wrapper == "fsdp":
+            self._shard()
         self.rows = Rows(
             f, script_loaders.count_rows(f), "rows" + "'" * self.rank
         )
@@ -84,6 +87,24 @@ class Script:
                 elif not callable(scheduler):
                     scheduler.step()
 
+    def _join_group(self):
+        os.environ["GLOO_SOCKET_IFNAME"] = "lo"
+        torch.distributed.init_process_group(
+            "gloo",
+            store=torch.distributed.FileStore(os.environ["STORE"]),
+            rank=self.rank,
+            world_size=self.features.processes,
+        )
+
+    def _shard(self):
+        self._join_group()
+        network = self.network
+        # Tied weights must be in one unit.
+        are_tied = network.second.weight is network.first.weight
+        for each in () if are_tied else (network.first, network.second):
+            fully_shard(each)
+        fully_shard(network)
+
     def _wrap(self):
         wrapper = self.features.wrapper
         if wrapper == "compile":
@@ -91,13 +112,7 @@ class Script:
         elif wrapper == "data_parallel":
             self.model = nn.DataParallel(self.network)
         elif wrapper == "ddp":
-            os.environ["GLOO_SOCKET_IFNAME"] = "lo"
-            torch.distributed.init_process_group(
-                "gloo",
-                store=torch.distributed.FileStore(os.environ["STORE"]),
-                rank=self.rank,
-                world_size=self.features.processes,
-            )
+            self._join_group()
             self.model = nn.parallel.DistributedDataParallel(
                 self.network, find_unused_parameters=True
             )

@@ -57,6 +57,8 @@ def loop(script, decorate=lambda function: function):
 
         if f.evaluates:
             metrics["eval_loss"] = _evaluate(script, measure)
+            if f.wrapper == "fsdp":
+                script.network.reshard()
             history[f"eval_loss after step {done}"] = metrics["eval_loss"]
         if f.scheduler == "ReduceLROnPlateau":
             _step_schedulers(script, metrics["eval_loss"])

@@ -64,7 +64,7 @@ class Features:
     rehearses: bool = False
     # The script keeps its loop, and compiles its model or the loop's body.
     compiles: bool = False
-    # Under DDP, these have different batches, and may be told a plan.
+    # Under DDP or FSDP, these have different batches, and may be told a plan.
     processes: int = 1
     plan: str = ""
     # The loss uses a weight outside the module.
@@ -129,6 +129,10 @@ def _own_loop(f, dice):
     if f.device == "cpu" and f.wrapper in ("", "ddp") and dice.chance(0.3):
         f.wrapper, f.processes, f.ranks = "ddp", 2, 1
         f.plan = dice.pick("", "sync=all_reduce", "sync=factor_broadcast", "grid=2:model")
+        # FSDP needs optimizers that work on shards, and no other trained weight.
+        if {*f.optimizers}.isdisjoint(["Muon", "Adafactor"]) and dice.chance(0.5):
+            f.wrapper, f.earlier_steps = "fsdp", 0
+            f.closure = "" if f.closure == "scales" else f.closure
 
 
 def _data(f, dice):

@@ -4,6 +4,7 @@
 
 import numpy as np
 import torch
+from torch.distributed.tensor import DTensor
 
 # A tensor may be off by a share of how far the loop has moved it, and by the
 # rounding of its own values.
@@ -72,6 +73,8 @@ def _leaves(value, name=""):
     if isinstance(value, dict):
         for key, each in value.items():
             yield from _leaves(each, f"{name}.{key}" if name else key)
+    elif isinstance(value, DTensor):
+        yield name, value.full_tensor()
     else:
         yield name, value
 

@@ -147,7 +147,7 @@ class Trial:
 
     def _as_child(self, name, rank, function, arguments):
         """Only the first process is judged, whose gradients depend on all."""
-        if self.features.wrapper == "ddp":
+        if self.features.wrapper in ("ddp", "fsdp"):
             os.environ["STORE"] = str(self.folder / f"{name}.store")
         if self.features.processes > 1:
             os.environ["RANK"], name = str(rank), name + f"-{rank}" * rank

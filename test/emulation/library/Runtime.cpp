@@ -140,7 +140,8 @@ cudaError_t cudaGetDeviceProperties(cudaDeviceProp *properties, int device) {
   std::string name = "emulated GPU " + std::to_string(device);
   std::memcpy(properties->name, name.c_str(), name.size());
   std::memcpy(properties->uuid.bytes, "emulated", 8);
-  std::memcpy(properties->uuid.bytes + 8, &device, sizeof(device));
+  const int card = settings().firstDevice + device;
+  std::memcpy(properties->uuid.bytes + 8, &card, sizeof(card));
   // Test hosts have names of their own, and so GPUs of their own.
   char host[256] = "";
   gethostname(host, sizeof(host) - 1);

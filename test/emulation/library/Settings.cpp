@@ -137,6 +137,8 @@ static Settings read() {
     read.stall = Settings::Stall::connect;
   if (const char *file = std::getenv("PARTITA_EMULATION_LAUNCHED"))
     read.launchedFile = file;
+  read.firstDevice =
+      int(numberOf("PARTITA_EMULATION_FIRST", 0, 0, Settings::kMostDevices));
   read.tellsIdleness = isSecond("PARTITA_EMULATION_IDLE", "0", "1");
   return read;
 }

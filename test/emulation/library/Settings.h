@@ -51,8 +51,9 @@
 //   PARTITA_EMULATION_LAUNCHED  a file that gets a line for each kernel that
 //                               runs: its address in the program's file
 //   PARTITA_EMULATION_IDLE      1: a line on stderr whenever the host has
-//   waited
-//                               for all kernels that it has launched (0)
+//                               waited for all kernels that it has launched (0)
+//   PARTITA_EMULATION_FIRST     which of the host's GPUs the process sees as
+//                               its first, as by CUDA_VISIBLE_DEVICES (0)
 //
 //===----------------------------------------------------------------------===//
 
@@ -93,6 +94,7 @@ struct Settings {
   std::chrono::milliseconds slowStart{0};
   std::int64_t wrongEngine = INT64_MAX, slowEngine = INT64_MAX;
   bool tellsIdleness = false;
+  int firstDevice = 0;
   std::string launchedFile;
 };
 

@@ -14,7 +14,7 @@ and on its tensors, so the loss, the optimizer and the loop stay PyTorch's.
 - function.py compiles the graph to a *function*, a shared library with a
   forward and a backward pass, and calls it.
 - execution.py puts these passes into PyTorch's autograd graph.
-- joint.py gives the processes of DistributedDataParallel one function.
+- joint.py gives the processes of DDP or FSDP one function.
 
 Start reading at `Compiler.call`. See also docs/internals/compiled-modules.md.
 """

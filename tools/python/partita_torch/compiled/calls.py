@@ -12,7 +12,7 @@ import inspect
 import itertools
 import types
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import torch
@@ -23,6 +23,9 @@ from ..devices.settings import allows_tf32
 from ..exporting.snapshot import is_plain
 from . import nests
 from .reach import Place, digest_of_array
+
+if TYPE_CHECKING:
+    from .joint import Team
 
 # This is the first key in the path of a leaf.
 ARGS, KWARGS, VARIABLES = range(3)
@@ -109,8 +112,10 @@ class Call:
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
         variables: Sequence[Place],
+        team: "Team | None",
     ) -> None:
-        self.module, self.forward = module, forward
+        """With a `team`, this is one process's part of a joint call."""
+        self.module, self.forward, self.team = module, forward, team
         self.variables = tuple(variables)
         self.settings = Settings.of(module)
         self.nest = args, kwargs, [x.get() for x in variables]

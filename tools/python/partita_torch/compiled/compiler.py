@@ -14,39 +14,42 @@ A module that cannot be compiled as a whole runs in Python, where each of its
 submodules gets the same chance.
 """
 
+import contextlib
 import dataclasses
 import enum
 import os
-import sys
 import threading
 import time
-import traceback
-import warnings
 import weakref
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
 import torch
 from torch import distributed, nn
 from torch.autograd.graph import saved_tensors_hooks
+from torch.nn.parallel import DistributedDataParallel
 
 from ..devices.choice import Habits, refuse_float64
 from ..errors import InputError
-from ..exporting.source_lines import is_of_model
+from ..exporting.snapshot import ABSENT
 from ..exporting.torch_internals import current_graph_task
 from ..lines import Routine
 from . import nests, structure
 from .calls import VARIABLES, Call
-from .context import in_pytorch
+from .context import in_pytorch, warn
 from .dry_run import SetUpError
+from .execution import Execution
 from .function import Function, Graph
-from .joint import Replicas, can_share_plan
-from .library import SPARE_BLOCKS, BrokenAssumptionError, PassError
+from .joint import Team
+from .library import BrokenAssumptionError, PassError
+from .memory import SPARE_BLOCKS
 from .options import Options
-from .reach import Place
+from .reach import Place, Reach
 from .recorder import Recorder
 from .recording import Recording
 from .rehearsal import rehearse_variant
+from .replicas import Replicas
+from .shards import Shards, is_sharded_root
 from .variant import Difference, Variant
 
 # A trace puts stand-ins into its module and patches PyTorch, so the calls of
@@ -84,6 +87,9 @@ class _Known:
     # A checkpoint repeats a call in the backward pass, and needs the same masks.
     has_run_in_pytorch: bool = False
     has_drawn_masks: bool = False
+    # The last trace has begun at this time, and for this reason.
+    began: float = 0
+    cause: str = ""
     # These are the subjects of the differences of the last calls in a row.
     changes: list[Hashable] = dataclasses.field(default_factory=list)
 
@@ -133,15 +139,16 @@ class Compiler:
         self._latest: Function | None = None
         # Modules of these kinds have failed, and so would their like.
         self._unfit: set[Hashable] = set()
-        # These are by the modules inside the DDP wrappers.
-        self._replicas: weakref.WeakKeyDictionary[
-            nn.Module, tuple[weakref.ref[nn.Module], Replicas]
+        # Each module inside DDP, and each root of FSDP, has joint variants too.
+        self._teams: weakref.WeakKeyDictionary[
+            nn.Module, tuple[Team, _Known]
         ] = weakref.WeakKeyDictionary()
         self.compilations = 0
 
     def close(self) -> None:
         with TRACING:
-            for known in self._known.values():
+            joint = (known for _, known in self._teams.values())
+            for known in *self._known.values(), *joint:
                 for each in known.variants:
                     each.close()
             if self._latest:
@@ -156,14 +163,56 @@ class Compiler:
         kwargs: dict[str, Any],
     ) -> Any:
         """Returns what `forward(*args, **kwargs)` would."""
-        if can_share_plan(module):
+        if type(module) is DistributedDataParallel:
             with self._replicas_of(module).around_wrapper():
                 return forward(*args, **kwargs)
+        if module not in self._teams and is_sharded_root(module):
+            self._teams[module] = Shards(module, self._options), _Known()
+        result = ABSENT
+        if module in self._teams and current_graph_task() < 0:
+            result = self._call_jointly(module, forward, args, kwargs)
+        if result is ABSENT:
+            return self._call_alone(module, forward, args, kwargs)
+        return result
+
+    def _call_jointly(self, module: nn.Module, *rest: Any) -> Any:
+        """Returns ABSENT if the wrapper has to communicate for this call."""
+        team, known = self._teams[module]
+        if not team.takes_call(module):
+            return ABSENT
+
+        def prepare(variant: Variant, call: Call) -> None:
+            with TRACING:
+                if not self._prepare(known, variant, call):
+                    raise InputError(self._excess(known, module))
+
+        with team.presenting(module):
+            if not known.traces:
+                known.variables = _buffers_of(module)
+            found: tuple[Variant, Call] | str | None = None
+            try:
+                if team.suits(module):
+                    with TRACING:
+                        way, call = self._find(known, team, [], module, *rest)
+                    if isinstance(way, Variant) and call:
+                        found = way, call
+                    elif way is _Way.IN_PARTS:
+                        found = "PyTorch has to act between the layers"
+            except InputError as error:
+                found = str(error)
+            return team.run(found, prepare)
+
+    def _call_alone(
+        self,
+        module: nn.Module,
+        forward: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+    ) -> Any:
         known = self._known.get(module) or self._known.setdefault(
             module, _Known()
         )
         is_repeated = current_graph_task() >= 0
-        replicas = self._replicas_awaiting(module)
         broken: list[Variant] = []
         while True:
             way: Variant | _Way = _Way.IN_PYTORCH
@@ -172,27 +221,18 @@ class Compiler:
                 with TRACING:
                     if not (is_repeated and known.has_run_in_pytorch):
                         way, call = self._find(
-                            known, module, forward, args, kwargs, broken
+                            known, None, broken, module, forward, args, kwargs
                         )
             except InputError as error:
                 if self._options.is_strict:
                     raise
                 way, fault = _Way.IN_PARTS, str(error)
-            finally:
-                if replicas and not isinstance(way, Variant):
-                    replicas.abstain()
             known.note(way, is_repeated, module)
             if not isinstance(way, Variant) or not call:
                 break
             try:
-                return way.run(
-                    call,
-                    replicas.execution_of(way, call)
-                    if replicas
-                    else way.execution_of(call),
-                )
+                return way.run(call, Execution(way, call))
             except BrokenAssumptionError:
-                replicas = None
                 broken.append(way)
             except PassError:
                 # For an index out of range, PyTorch raises its own error.
@@ -207,61 +247,50 @@ class Compiler:
         result = forward(*args, **kwargs)
         if fault:
             self._unfit.add(_kind_of(module))
-            warnings.warn(
+            warn(
                 f"{module._get_name()} runs in Python, and only its submodules "
-                f"are compiled: {fault}",
-                stacklevel=_depth_of_script(),
+                f"are compiled: {fault}"
             )
         return result
 
-    def _replicas_of(self, wrapper: nn.Module) -> Replicas:
-        inner = wrapper.module
-        if (
-            inner not in self._replicas
-            or self._replicas[inner][0]() is not wrapper
-        ):
-            replicas = Replicas(
-                wrapper, self._options, lambda x: self._admit(set(), x)
-            )
-            self._replicas[inner] = weakref.ref(wrapper), replicas
-        return self._replicas[inner][1]
-
-    def _replicas_awaiting(self, module: nn.Module) -> Replicas | None:
-        replicas = (
-            self._replicas[module][1] if module in self._replicas else None
-        )
-        return replicas if replicas and replicas.takes_call() else None
+    def _replicas_of(self, wrapper: DistributedDataParallel) -> Replicas:
+        team, _ = self._teams.get(wrapper.module, (None, None))
+        if not isinstance(team, Replicas) or team.wrapper() is not wrapper:
+            team = Replicas(wrapper, self._options)
+            self._teams[wrapper.module] = team, _Known()
+        return team
 
     def _plan_for(self, module: nn.Module) -> Mapping[str, Any]:
         """Returns the plan of this process's own functions."""
         is_started = distributed.is_available() and distributed.is_initialized()
         if (count := distributed.get_world_size() if is_started else 1) == 1:
             return self._options.plan
-        if self._options.has_plan and not self._replicas:
+        if self._options.has_plan and not self._teams:
             raise InputError(
                 f"each of the {count} processes would make a plan of its own "
                 f"for {module._get_name()}; they share one only if compile() "
-                "gets a DistributedDataParallel on CPUs. Leave out ranks= and "
-                "the other options of plans, or use train()"
+                "gets a DistributedDataParallel or the root of fully_shard. "
+                "Leave out ranks= and the other options of plans, or use train()"
             )
         return {}
 
     def _find(
         self,
         known: _Known,
+        team: Team | None,
+        broken: list[Variant],
         module: nn.Module,
         forward: Callable[..., Any],
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
-        broken: list[Variant],
     ) -> tuple[Variant | _Way, Call | None]:
         """The call has broken an assumption of each variant in `broken`."""
         # A forked child, such as a loader's worker, lacks the functions' threads.
         if self._process not in (0, os.getpid()):
             return _Way.IN_PYTORCH, None
-        if not known.variants and (way := self._way_of(module, forward)):
+        if not known.variants and (way := self._way_of(module, forward, team)):
             return way, None
-        call = Call(module, forward, args, kwargs, known.variables)
+        call = Call(module, forward, args, kwargs, known.variables, team)
         for variant in known.variants:
             if variant not in broken and not variant.difference(call):
                 known.variants.remove(variant)
@@ -272,25 +301,23 @@ class Compiler:
                     call,
                 )
 
-        if known.variants and (way := self._way_of(module, forward)):
+        if known.variants and (way := self._way_of(module, forward, team)):
             return way, None
         # Such a call is a step of `generate`, whose cache grows in each.
         has_objects = not all(map(nests.is_collection, call.flat.containers))
         if known.is_full or (has_objects and not call.settings.has_gradients):
             return _Way.IN_PYTORCH, None
-        cause = ""
+        known.began, known.cause = time.monotonic(), ""
         if known.variants:
             difference = known.variants[0].difference(call) or Difference(
                 None, "its values take another branch"
             )
-            cause = difference.text
+            known.cause = difference.text
             self._note_change(known, difference)
             known.learn(call)
-            call = Call(module, forward, args, kwargs, known.variables)
+            call = Call(module, forward, args, kwargs, known.variables, team)
         try:
-            # A checkpoint around the call must not get what the rehearsal saves.
-            with in_pytorch(), saved_tensors_hooks(lambda x: x, lambda x: x):
-                made = self._add_variant(known, call, cause, broken)
+            made = self._add_variant(known, call, broken)
         except SetUpError:
             if known.has_set_up:
                 raise
@@ -298,11 +325,11 @@ class Compiler:
         return made or _Way.IN_PYTORCH, call
 
     def _way_of(
-        self, module: nn.Module, forward: Callable[..., Any]
+        self, module: nn.Module, forward: Callable[..., Any], team: Team | None
     ) -> _Way | None:
         """Returns None if the module may be compiled as a whole."""
         if (
-            structure.needs_python(module, forward)
+            structure.needs_python(module, forward, passes_by_fsdp=bool(team))
             or _kind_of(module) in self._unfit
         ):
             return _Way.IN_PARTS
@@ -336,55 +363,72 @@ class Compiler:
         return Recorder(call, (), follows_regions).record()
 
     def _add_variant(
-        self, known: _Known, call: Call, cause: str, broken: list[Variant]
+        self, known: _Known, call: Call, broken: list[Variant]
     ) -> Variant | None:
-        """Returns None if PyTorch has to run the call."""
+        """Returns None if PyTorch has to run the call.
+
+        A joint variant is compiled only when all processes have it.
+        """
         options, module, settings = self._options, call.module, call.settings
-        began, compilations = time.monotonic(), self.compilations
         known.traces += 1
         if known.traces > _TRACES_PER_COMPILATION * options.max_compilations:
-            self._give_up(known, module, cause)
+            self._give_up(known, module)
             return None
         if not options.precision:
             refuse_float64(module)
         options.require_device(settings.device)
         plan = self._plan_for(module)
         weights = Habits.of(module).weights
-        recording = self._record(known, call, weights == torch.float32)
-        flags = options.flags_for(settings, weights, recording.regions) | dict(
-            plan
-        )
+        with _aside():
+            recording = self._record(known, call, weights == torch.float32)
+        flags = options.flags_for(settings, weights, recording.regions)
+        flags |= plan
         # The trace has lost the checkpoints, whose memory the script counts on.
         if recording.names.has_checkpoints and settings.has_gradients:
             flags.setdefault("recompute", ["*"])
         graph = Graph(recording.model, flags, settings.device, options.threads)
+        if call.team:
+            graph = call.team.graph_of(recording, graph)
         if any(x.graph.digest == graph.digest for x in broken):
             return None
         functions = known.functions
         variant = Variant(
             call, recording, graph, lambda x: self._admit(functions, x)
         )
+        has_autocast = settings.autocast or recording.regions
+        if has_autocast and settings.device.type == "cuda":
+            with _aside():
+                recording.learn_types(call, variant.inputs_of(call))
         if known.variants:
             variant.learn_from(known.variants[0])
-        if not variant.prepare(variant.wanted):
-            self._give_up(known, module, cause)
+        if not call.team and not self._prepare(known, variant, call):
+            self._give_up(known, module)
             return None
-        if self.compilations > compilations:
-            reason = f", because {cause}" if cause else ""
-            self._say(
-                Routine(
-                    f"compiled  {module._get_name()} "
-                    f"({time.monotonic() - began:.0f} s){reason}"
-                )
-            )
-        if options.rehearses:
-            self._say(rehearse_variant(variant, call, options.cache_dir))
         # The earlier variants lack the new variables, and would never fit again.
         kept = [
             x for x in known.variants if x.recording.variables == call.variables
         ]
         known.variants = [variant, *kept]
         return variant
+
+    def _prepare(self, known: _Known, variant: Variant, call: Call) -> bool:
+        """Compiles and rehearses. Returns False if that is one function too many."""
+        compilations, team = self.compilations, call.team
+        if not variant.prepare(variant.wanted):
+            return False
+        if team:
+            team.require_fit(variant)
+        if self.compilations > compilations:
+            name = call.module._get_name()
+            name += f" for {team.peers.size} processes" if team else ""
+            seconds = time.monotonic() - known.began
+            reason = f", because {known.cause}" if known.cause else ""
+            self._say(Routine(f"compiled  {name} ({seconds:.0f} s){reason}"))
+        if self._options.rehearses:
+            with _aside():
+                cache = self._options.cache_dir
+                self._say(rehearse_variant(variant, call, cache))
+        return True
 
     def _admit(self, functions: set[Function], function: Function) -> bool:
         if (
@@ -400,30 +444,41 @@ class Compiler:
         self._latest = function
         return True
 
-    def _give_up(self, known: _Known, module: nn.Module, cause: str) -> None:
-        text = (
+    def _excess(self, known: _Known, module: nn.Module) -> str:
+        return (
             f"{module._get_name()} would exceed "
             f"max_compilations={self._options.max_compilations}, now because "
-            f"{cause}; pad the batches to a few shapes, or raise that limit"
+            f"{known.cause}; pad the batches to a few shapes, or raise that limit"
         )
+
+    def _give_up(self, known: _Known, module: nn.Module) -> None:
+        text = self._excess(known, module)
         if self._options.is_strict:
             raise InputError(text)
         known.is_full = True
-        warnings.warn(
-            f"further kinds of calls run in PyTorch, since {text}",
-            stacklevel=_depth_of_script(),
-        )
+        warn(f"further kinds of calls run in PyTorch, since {text}")
 
     def _say(self, line: str) -> None:
         if line and not (isinstance(line, Routine) and self._options.is_quiet):
             print(line, flush=True)
 
 
-def _depth_of_script() -> int:
-    """Returns the stack level at which a warning points to the module's call."""
-    frames = traceback.walk_stack(sys._getframe(1))
-    files = enumerate((x.f_code.co_filename for x, _ in frames), start=1)
-    return next((depth for depth, file in files if is_of_model(file)), 1)
+@contextlib.contextmanager
+def _aside() -> Iterator[None]:
+    """A checkpoint around the call must not get what a dry run saves."""
+    with in_pytorch(), saved_tensors_hooks(lambda x: x, lambda x: x):
+        yield
+
+
+def _buffers_of(module: nn.Module) -> list[Place]:
+    tables = {id(x._buffers) for x in module.modules()}
+    return [
+        held.place(key)
+        for held in Reach({"self": module}).held
+        if id(held.holder.table) in tables
+        for key, each in held.contents.items()
+        if each is not None
+    ]
 
 
 def _kind_of(module: nn.Module) -> Hashable:

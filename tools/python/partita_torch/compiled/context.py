@@ -1,10 +1,16 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Knows whether this thread is inside a call that PyTorch has to run."""
+"""Knows where this thread is: inside a call that PyTorch has to run, and at
+which line of the script."""
 
 import contextlib
+import sys
 import threading
+import traceback
+import warnings
 from collections.abc import Iterator
+
+from ..exporting.source_lines import is_of_model
 
 
 class _Context(threading.local):
@@ -23,3 +29,11 @@ def in_pytorch() -> Iterator[None]:
         yield
     finally:
         CONTEXT.is_eager = outer
+
+
+def warn(text: str) -> None:
+    """The warning points to the script's call of the module."""
+    frames = traceback.walk_stack(sys._getframe())
+    files = enumerate((x.f_code.co_filename for x, _ in frames), start=1)
+    depth = next((depth for depth, file in files if is_of_model(file)), 1)
+    warnings.warn(text, stacklevel=depth)

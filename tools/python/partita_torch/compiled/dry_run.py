@@ -122,7 +122,7 @@ def _deferring_signals() -> Iterator[None]:
 
 @contextlib.contextmanager
 def with_stand_ins(
-    slots: Sequence[Slot], stand_ins: Sequence[Tensor]
+    slots: Sequence[Slot], stand_ins: Sequence[Any]
 ) -> Iterator[None]:
     """Puts other tensors into the slots, and so leaves the real ones alone."""
     real = [x.table[x.key] for x in slots]
@@ -187,6 +187,7 @@ class Templates:
         assigned: The new values of attributes, variables and items of dicts.
         refilled: The new items of the module's lists and sets.
         edited: The new children of the arguments' containers, by index.
+        has_state: True if a parameter or a buffer is among these values.
     """
 
     result: Any = None
@@ -195,6 +196,7 @@ class Templates:
     assigned: list[tuple[Place, Any]] = dataclasses.field(default_factory=list)
     refilled: list[tuple[Holder, Any]] = dataclasses.field(default_factory=list)
     edited: list[tuple[int, Any]] = dataclasses.field(default_factory=list)
+    has_state: bool = False
 
     def repeat(self, values: Sequence[Sequence[Any]]) -> Any:
         """Makes the changes with the values of a call, and returns its result."""
@@ -287,6 +289,7 @@ class DryRun:
                     f"{type(leaf).__name__}, expected tensors and numbers, "
                     "also in tuples, lists, dicts and objects"
                 )
+            made.has_state |= ref.source is Source.STATE
             if ref.source is Source.OUTPUT:
                 made.named[nests.spell(name, path)] = ref.index
             return ref

@@ -12,17 +12,19 @@ wrong, or if an earlier backward pass has used up the saved values.
 """
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import torch
-from torch import Tensor, nn
+from torch import Tensor
 
 from ..errors import InputError
 from ..exporting.torch_internals import keeps_graph
+from .calls import Call
 from .context import in_pytorch
 from .draws import GeneratorStates, draw_seed
-from .library import BrokenAssumptionError, Library, PassError, shaped_like
+from .library import BrokenAssumptionError, Library, PassError
+from .memory import shaped_like
 from .recording import ROWS, output_name
 
 if TYPE_CHECKING:
@@ -60,26 +62,19 @@ class Execution:
     """One call of a variant, from its forward pass to its last backward pass."""
 
     def __init__(
-        self,
-        variant: "Variant",
-        module: nn.Module,
-        forward: Callable[..., Any],
-        inputs: Sequence[Tensor],
+        self, variant: "Variant", call: Call, seed: int | None = None
     ) -> None:
-        """`inputs` are the first group of operands."""
-        self.variant, self._module, self._forward = variant, module, forward
+        self.variant = variant
+        self._module, self._forward = call.module, call.forward
         recording = self.recording = variant.recording
         device = recording.settings.device
         self.generators = GeneratorStates(
             [x.generator for x in recording.draws]
         )
-        self.operands = [
-            *inputs,
-            *recording.loose,
-            *(x.draw() for x in recording.draws),
-            *(x.table[x.key] for x in recording.slots),
-        ]
-        self.seed = draw_seed(device) if variant.graph.draws else 0
+        self.operands = recording.operands_with(variant.inputs_of(call))
+        if seed is None:
+            seed = draw_seed(device) if variant.graph.draws else 0
+        self.seed = seed
         self._library = variant.library_for(variant.wanted)
 
     def run(self) -> Sequence[Tensor]:
@@ -100,6 +95,9 @@ class Execution:
             for i in self.variant.changed_by(library)
         }
         return library.forward(given, written, self.seed)
+
+    def _checking_assumptions(self) -> contextlib.AbstractContextManager[None]:
+        return contextlib.nullcontext()
 
     def forward(self) -> tuple[list[Tensor], list[Tensor]]:
         """Returns the outputs, and what `backward` needs back."""
@@ -122,9 +120,10 @@ class Execution:
             if i not in self._before and not x.is_inference()
         }
         try:
-            outputs, blocks = self._run_forward(library, operands)
-            if may_break and recording.settings.device.type == "cuda":
-                library.synchronize()
+            with self._checking_assumptions():
+                outputs, blocks = self._run_forward(library, operands)
+                if may_break and recording.settings.device.type == "cuda":
+                    library.synchronize()
         except (BrokenAssumptionError, PassError):
             for index, values in self._before.items():
                 operands[index].data.copy_(values)
@@ -164,10 +163,11 @@ class Execution:
             )
         return operands
 
-    def _library_for_backward(
+    def _wanted_by_all(
         self, wanted: frozenset[int], blocks: Sequence[Tensor]
-    ) -> Library:
-        return self.variant.library_for(self.variant.expect(wanted))
+    ) -> frozenset[int]:
+        """Returns the outputs for which the backward pass has to be compiled."""
+        return wanted
 
     def backward(
         self, saved: Sequence[Tensor], incoming: Sequence[Tensor | None]
@@ -179,17 +179,18 @@ class Execution:
             for i, x in enumerate(incoming)
             if x is not None and recording.reached[i]
         }
-        reached = frozenset().union(*(recording.reached[i] for i in given))
-        if not given:
-            return [None] * len(variant.trained)
         operands, blocks = list(self.operands), saved[: self._ranks]
+        wanted = self._wanted_by_all(frozenset(given), blocks)
+        reached = frozenset().union(*(recording.reached[i] for i in wanted))
+        if not wanted:
+            return [None] * len(variant.trained)
         for index, each in zip(
             variant.read_again_by(self._library),
             saved[self._ranks :],
             strict=True,
         ):
             operands[index] = each
-        library = self._library_for_backward(frozenset(given), blocks)
+        library = variant.library_for(variant.expect(wanted))
         if self._is_used_up or not library.has_saved_in(blocks):
             operands = self._operands_as_before()
             blocks = self._run_forward(library, operands)[1]
@@ -216,22 +217,32 @@ class Execution:
     def differentiate_eagerly(
         self, incoming: Sequence[Tensor | None]
     ) -> Gradients:
-        """Lets PyTorch take a backward pass that is to be differentiated again."""
-        variant = self.variant
+        """Lets PyTorch take a backward pass that the function cannot serve."""
+        variant, creates_graph = self.variant, torch.is_grad_enabled()
         name = self._module._get_name()
         causes = {
             "has dropout": variant.graph.draws,
-            "writes its arguments": self.recording.rewrites,
+            "writes its arguments": self.recording.rewrites.keys()
+            & variant.trained,
             "has changed since its call": variant.guard.changes(),
         }
         if cause := next(filter(causes.get, causes), ""):
+            what, advice = "create_graph=True", "leave this module uncompiled"
+            if not creates_graph:
+                what = "autograd.grad under a shared plan"
+                advice = "compile the module before DDP wraps it"
             raise InputError(
-                f"a gradient with create_graph=True passes through {name}, "
-                f"which {cause}, so that PyTorch cannot repeat the compiled "
-                "call; leave this module uncompiled"
+                f"a gradient with {what} passes through {name}, which {cause}, "
+                f"so that PyTorch cannot repeat the compiled call; {advice}"
             )
         variant.needs_pytorch = True
-        operands = self._operands_as_before()
+        with torch.enable_grad():
+            return self._repeat_eagerly(incoming, creates_graph)
+
+    def _repeat_eagerly(
+        self, incoming: Sequence[Tensor | None], creates_graph: bool
+    ) -> Gradients:
+        variant, operands = self.variant, self._operands_as_before()
         # A view of its own keeps an operand's gradient from counting the paths
         # through the other operands.
         views: dict[int, Tensor] = {}
@@ -263,7 +274,7 @@ class Execution:
                     [x for x, _ in pairs],
                     sources,
                     [y for _, y in pairs],
-                    create_graph=True,
+                    create_graph=creates_graph,
                     allow_unused=True,
                 )
             )

@@ -42,12 +42,14 @@ class Graph:
     # A joint function has a rank in each of these processes, and a machine file.
     peers: Peers | None = None
     machine: str | None = None
+    weights_layout: str | None = None
 
     @functools.cached_property
     def digest(self) -> str:
-        """Leaves out the tracer's names, which count the dead nodes too."""
+        """Leaves out the device, which is another in each process, and the
+        tracer's names, which count the dead nodes too."""
         graph = self.model.graph
-        parts: list[Any] = [repr((self.flags, self.device, self.threads))]
+        parts: list[Any] = [repr(self.flags)]
         numbers: dict[ir.Value | None, int] = {None: -1}
         for value in (*graph.inputs, *graph.initializers.values()):
             numbers[value] = len(numbers)
@@ -139,10 +141,12 @@ class Function:
         words += ["--function-mode=training", f"--gradients={self._sources}"]
         # Ranks that share a memory can each take their rows where they lie.
         layout = "rows" if graph.device.type == "cpu" else "first"
-        weights = "replicated" if graph.peers else layout
-        words += [f"--weights-layout={weights}", f"--data-layout={layout}"]
+        words += [
+            f"--weights-layout={graph.weights_layout or layout}",
+            f"--data-layout={'rows' if graph.peers else layout}",
+        ]
         flags = dict(graph.flags)
-        if graph.machine and "machine" not in flags:
+        if graph.machine:
             flags["machine"] = folder / "machine.yaml"
             flags["machine"].write_text(graph.machine)
         is_watched = any(
@@ -155,7 +159,7 @@ class Function:
             shows_notes=is_watched,
         )[1]
         # Opening waits for all processes.
-        if graph.peers and not graph.peers.agree("a build", not fault)[0]:
+        if graph.peers and not graph.peers.all("a build", not fault):
             fault = fault or "another process cannot compile the module"
         if fault:
             raise InputError(fault.replace(f"{folder}/", ""))
@@ -172,5 +176,6 @@ def function_for(
     graph: Graph, detached: frozenset[str], sources: str
 ) -> Function:
     """The result is compiled when it is opened."""
-    key = graph.digest, graph.peers, detached, sources
+    place = graph.device, graph.threads, graph.peers
+    key = graph.digest, place, detached, sources
     return _KNOWN.setdefault(key, Function(graph, detached, sources))

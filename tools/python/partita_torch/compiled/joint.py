@@ -1,465 +1,293 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Lets the processes of DistributedDataParallel (DDP) share one plan.
+"""Lets the processes of a wrapper, DDP or FSDP, share one plan.
 
 A *joint* function has a rank in each process. Its graph is that of one process's
-call, mapped over the processes. So a mean or a `chunk(2)` stays within its
-process under every plan, and a weight's gradient is DDP's mean. The search may
-then send the factors of a gradient, or give a slow process less work.
+call, mapped over the processes, and the buffers are among its inputs. So a mean,
+a batch norm or a `chunk(2)` stays within its process under every plan, and a
+weight's gradient is the wrapper's mean. The search may then send the factors of
+a gradient, or give a slow process less work.
 
 Before each pass the processes compare their calls. If these differ, as in their
-shapes, each runs its own function and DDP averages the gradients as usual.
+shapes, each runs its own functions and the wrapper communicates as usual.
 
-After a joint forward pass, DDP acts as under `no_sync`. When the backward pass
-ends, the processes average each `.grad` that is not just the joint function's
-result, such as that of a weight with a penalty. Averaging twice does no harm.
+replicas.py has what is particular to DDP, and shards.py has that for FSDP.
 """
 
 import contextlib
 import dataclasses
-import weakref
-from collections.abc import Callable, Iterator, Sequence
+import math
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import torch
 from torch import Tensor, distributed, nn
-from torch.autograd import Variable
-from torch.multiprocessing.reductions import StorageWeakRef
-from torch.nn.parallel import DistributedDataParallel
 
 from ..errors import InputError
-from ..exporting.torch_internals import current_graph_task, is_plain_backward
-from ..rehearsal.fixed_draws import pattern
-from ..rehearsal.outcome import norm
+from ..exporting.snapshot import ABSENT
 from .calls import Call
+from .context import warn
+from .draws import draw_seed
 from .execution import Execution, Gradients
-from .function import Function, Graph
-from .library import BrokenAssumptionError, Library
+from .function import Graph
+from .library import BrokenAssumptionError
+from .machine import Machine, measure
 from .options import Options
-from .peers import Peers
-from .recording import ROWS, output_name
+from .peers import NUMBER_BITS, Peers
+from .recording import ROWS, Recording, output_name
 from .variant import Variant
 
-# Unless DDP's all-reduce takes this long, comparing the calls would cost more
-# than a plan can gain. With fewer bytes of weights, the links are not measured.
+# Unless the wrapper's communication takes this long, comparing the calls would
+# cost more than a plan can gain. With fewer bytes, the links are not measured.
 _WORTHWHILE_SECONDS, _FEWEST_BYTES = 5e-3, 1 << 20
-_BUCKET_BYTES = 25 << 20
-# A joint function may differ from the processes' own ones by these shares.
-_TOLERANCE, _TOLERANCE_OF_HALVES = 5e-3, 1e-1
+# After so many unequal calls in a row, the processes stop comparing them.
+_MOST_MISSES = 3
 
 
-def can_share_plan(module: nn.Module) -> bool:
-    """True for a DDP wrapper on CPUs, whose settings leave it only its mean."""
-    return (
-        type(module) is DistributedDataParallel
-        and module.device_type == "cpu"
-        and "gloo" in distributed.get_backend(module.process_group)
-        and module.process_group.size() > 1
-        and not (
-            module.static_graph
-            or module.mixed_precision
-            or module.parameters_to_ignore
-        )
-    )
-
-
-def _weights_of(variant: Variant, operands: Sequence[Tensor]) -> list[Tensor]:
-    return [
-        operands[i]
-        for i in variant.trained
-        if i >= variant.recording.first_slot
-    ]
-
-
-class Replicas:
-    """The processes of one DDP wrapper. All of them call its methods in step."""
+class JointExecution(Execution):
+    """One call of a joint function. All processes take its passes together."""
 
     def __init__(
-        self,
-        wrapper: DistributedDataParallel,
-        options: Options,
-        admit: Callable[[Function], object],
+        self, team: "Team", variant: Variant, call: Call, seed: int
     ) -> None:
-        self._wrapper: Any = weakref.proxy(wrapper)
-        self._options, self._admit = options, admit
-        self.peers = Peers(wrapper.process_group)
-        if (ranks := options.plan.get("ranks", 1)) not in (1, self.peers.size):
-            raise InputError(
-                f"ranks= is {ranks}, but each of DDP's {self.peers.size} "
-                "processes is one rank; leave ranks= out"
-            )
-        self._machine: str | None = None
-        # A variant without a graph cannot be joint.
-        self._graphs: weakref.WeakKeyDictionary[Variant, Graph | None] = (
-            weakref.WeakKeyDictionary()
-        )
-        self._functions: dict[tuple[str, frozenset[int]], Function | None] = {}
-        self._has_given_up = False
-        # This is set from the wrapper's call until its module's.
-        self._expects_call = False
-        self._is_joint = False
-        # The running backward pass has got these gradients from joint functions.
-        self._means: dict[StorageWeakRef, int] = {}
-        self._task = -1
+        super().__init__(variant, call, seed)
+        self._peers = team.peers
+        first = self.recording.first_slot
+        self.operands[first:] = map(team.tile_of, self.operands[first:])
 
-    @contextlib.contextmanager
-    def around_wrapper(self) -> Iterator[None]:
-        """Covers the wrapper's `forward`."""
-        wrapper = self._wrapper
-        self._expects_call = (
-            not self._has_given_up
-            and torch.is_grad_enabled()
-            and current_graph_task() < 0
-            and wrapper.training
-            and wrapper.require_backward_grad_sync
-            and not (wrapper._comm_hooks or wrapper._join_config.enable)
-        )
-        try:
-            yield
-        finally:
-            if self._is_joint:
-                wrapper.require_backward_grad_sync = (
-                    wrapper.require_forward_param_sync
-                ) = True
-            self._expects_call = self._is_joint = False
+    def _checking_assumptions(self) -> contextlib.AbstractContextManager[None]:
+        if not self.variant.graph.has_assumptions:
+            return contextlib.nullcontext()
+        return self._peers.together("a branch", BrokenAssumptionError)
 
-    def takes_call(self) -> bool:
-        """If this is true, `abstain` or `execution_of` must follow."""
-        expects_call, self._expects_call = self._expects_call, False
-        return expects_call
-
-    def abstain(self) -> None:
-        """Tells the others that this process has no variant for its call."""
-        self._has_given_up = self.peers.agree("a forward pass", None)[0]
-
-    def _suits(self, variant: Variant) -> bool:
-        """State would be that of all processes, and not each one's own."""
-        wrapper, recording = self._wrapper, variant.recording
-        trained = [x for x in wrapper.parameters() if x.requires_grad]
-        known = wrapper._get_ddp_logging_data()
-        return (
-            not (
-                variant.changed_by(variant.library_for(variant.wanted))
-                or recording.counters
-            )
-            and any(i >= recording.first_slot for i in variant.trained)
-            and (
-                wrapper.will_sync_module_buffers()
-                or not any(True for _ in wrapper.buffers())
-            )
-            and known["num_parameter_tensors"] == len(trained)
-            and (
-                self._options.has_plan
-                or known["total_parameter_size_bytes"] >= _FEWEST_BYTES
-            )
-        )
-
-    def execution_of(self, variant: Variant, call: Call) -> Execution:
-        """Returns a joint execution if all processes make such a call."""
-        inputs = variant.inputs_of(call)
-        execution = _JointExecution(
-            self, variant, call.module, call.forward, inputs
-        )
-        if (
-            variant not in self._graphs
-            and self._wrapper.require_forward_param_sync
-        ):
-            self._graphs[variant] = (
-                variant.graph if self._suits(variant) else None
-            )
-        weights = _weights_of(variant, execution.operands)
-        # A hook must see this process's own gradient. After `no_sync`, DDP has
-        # to average the earlier gradients anyway.
-        is_ready = self._wrapper.require_forward_param_sync and not any(
-            x._backward_hooks or x._post_accumulate_grad_hooks for x in weights
-        )
-        graph = self._graphs.get(variant, variant.graph)
-        opinion = graph and (graph.digest, sorted(variant.wanted), is_ready)
-        is_agreed, seed = self.peers.agree(
-            "a forward pass", opinion, execution.seed
-        )
-        if is_agreed and not (graph and self._is_worthwhile(weights)):
-            self._has_given_up = True
-        elif (
-            is_agreed
-            and is_ready
-            and (library := self.library_for(execution, variant.wanted))
-        ):
-            execution.join(library, seed)
-        return execution
-
-    def _is_worthwhile(self, weights: Sequence[Tensor]) -> bool:
-        if self._machine is not None:
-            return True
-        self._machine, rate, is_unequal = self.peers.measure()
-        seconds = 2 * sum(x.nbytes for x in weights) / rate
-        return (
-            self._options.has_plan
-            or is_unequal
-            or seconds > _WORTHWHILE_SECONDS
-        )
-
-    def library_for(
-        self, execution: "_JointExecution", wanted: frozenset[int]
-    ) -> Library | None:
-        """Returns None if no joint function computes what the processes' own do."""
-        variant = execution.variant
-        key = variant.graph.digest, wanted
-        if key not in self._functions:
-            self._functions[key] = self._compile(execution, wanted)
-        function = self._functions[key]
-        return function.open() if function else None
-
-    def _compile(
-        self, execution: "_JointExecution", wanted: frozenset[int]
-    ) -> Function | None:
-        variant, size = execution.variant, self.peers.size
-        graph, first_slot = variant.graph, variant.recording.first_slot
-        data = {ROWS, *variant.recording.operand_names[:first_slot]}
-        shapes = [
-            f"{x.name}={'x'.join(map(str, ['N', *(x.shape or ())]))}"
-            for x in graph.model.graph.inputs
-            if x.name in data
-        ]
-        flags = {
-            **graph.flags,
-            **self._options.plan,
-            "ranks": size,
-            "batch": size,
-            "shape": shapes,
-        }
-        joint = dataclasses.replace(
-            graph, flags=flags, peers=self.peers, machine=self._machine
-        )
-        function = variant.function_of(joint, wanted)
-        try:
-            is_right = execution.is_served_by(
-                function.open(), wanted, self._options.rehearses
-            )
-            fault = (
-                "its results differ from those of the processes' own functions"
-            )
-        except InputError as error:
-            is_right, fault = False, str(error)
-        if self.peers.agree("a compilation", is_right)[0] and is_right:
-            self._admit(function)
-            return function
-        if self._options.is_strict:
-            raise InputError(
-                f"the processes of DDP cannot share a plan: {fault}"
-            )
-        return None
-
-    def take_over(self) -> None:
-        """Keeps DDP from averaging the gradients of this call."""
-        self._is_joint, self._wrapper.require_backward_grad_sync = True, False
-
-    def begin_backward(self) -> None:
-        if self._task != (task := current_graph_task()):
-            self._task, self._means = task, {}
-            Variable._execution_engine.queue_callback(self._end_backward)
-
-    def note_means(self, gradients: Sequence[Tensor]) -> None:
-        self._means |= {
-            StorageWeakRef(x.untyped_storage()): x._version for x in gradients
-        }
-
-    def _end_backward(self) -> None:
-        """Autograd takes a lone gradient as it is, and adds any other to it."""
-        means, self._means, self._task = self._means, {}, -1
-        weights = [x for x in self._wrapper.parameters() if x.requires_grad]
-        are_own = [
-            x.grad is not None
-            and means.get(StorageWeakRef(x.grad.untyped_storage()))
-            != x.grad._version
-            for x in weights
-        ]
-        if not self.peers.agree("the end of a backward pass", are_own)[0]:
-            self.peers.add_up(
-                counts := torch.tensor(are_own, dtype=torch.int32, device="cpu")
-            )
-            are_own = counts.bool().tolist()
-        rest = [x for x, is_own in zip(weights, are_own, strict=True) if is_own]
-        with torch.no_grad():
-            self._average(rest)
-        # DDP alone is faster if most gradients travel twice.
-        is_wasteful = 2 * sum(x.nbytes for x in rest) > sum(
-            x.nbytes for x in weights
-        )
-        self._has_given_up |= is_wasteful and not self._options.has_plan
-
-    def _average(self, weights: Sequence[Tensor]) -> None:
-        bucket: list[Tensor] = []
-        for i, weight in enumerate(weights):
-            if weight.grad is None:
-                weight.grad = torch.zeros_like(weight)
-            bucket.append(weight.grad)
-            if (
-                i + 1 == len(weights)
-                or sum(x.nbytes for x in bucket) >= _BUCKET_BYTES
-            ):
-                self.peers.add_up(
-                    joined := torch.cat([x.flatten() for x in bucket])
-                )
-                parts = joined.div_(self.peers.size).split(
-                    [x.numel() for x in bucket]
-                )
-                for each, part in zip(bucket, parts, strict=True):
-                    each.copy_(part.view(each.shape))
-                bucket = []
-
-
-class _JointExecution(Execution):
-    """Is a plain execution until `join` gives it a joint function."""
-
-    def __init__(
-        self, replicas: Replicas, variant: Variant, *more: Any
-    ) -> None:
-        super().__init__(variant, *more)
-        self._replicas, self._is_joint = replicas, False
-
-    def join(self, library: Library, seed: int) -> None:
-        self._own = self._library, self.seed
-        self._library, self.seed, self._is_joint = library, seed, True
-
-    def is_served_by(
-        self, joint: Library, wanted: frozenset[int], compares: bool
-    ) -> bool:
-        """Tries a new joint function beside each process's own one."""
-        recording, peers = self.recording, self._replicas.peers
-        # An output that no input reaches has no row for each process.
-        forms = {
-            output_name(i): (1, *x.shape)
-            for i, x in enumerate(recording.outputs)
-        }
-        if (
-            not peers.agree(
-                "a trial",
-                has_rows := all(
-                    forms[k] == x for k, x in joint.outputs.items()
-                ),
-            )[0]
-            or not has_rows
-        ):
-            return False
-        # The two functions draw other masks.
-        if not compares or self.variant.graph.draws:
-            return True
-        results = []
-        given = dict(zip(recording.operand_names, self.operands, strict=True))
-        for library in (
-            self.variant.library_for(self.variant.expect(wanted)),
-            joint,
-        ):
-            try:
-                outputs, blocks = self._run_forward(library, self.operands)
-                is_kept = True
-            except BrokenAssumptionError:
-                is_kept = False
-            if not peers.agree("a trial", is_kept)[0] or not is_kept:
-                return True
-            incoming = {
-                k: pattern("normal", outputs[k])
-                for k in map(output_name, wanted)
-            }
-            gradients = library.backward(blocks, given, incoming, self.seed)
-            results.append((outputs, gradients))
-        for name in sorted(
-            results[0][1].keys()
-            & recording.operand_names[recording.first_slot :]
-        ):
-            peers.add_up(results[0][1][name])
-        is_exact = self.variant.graph.flags["precision"] == "fp32"
-        for own, found in zip(*results, strict=True):
-            names = [
-                k
-                for k, x in own.items()
-                if x.is_floating_point() and x.isfinite().all()
-            ]
-            error = (
-                sum(
-                    norm(own[k].flatten() - found[k].flatten()) ** 2
-                    for k in names
-                )
-                ** 0.5
-            )
-            size = sum(norm(own[k]) ** 2 for k in names) ** 0.5
-            if not error <= size * (
-                _TOLERANCE if is_exact else _TOLERANCE_OF_HALVES
-            ):
-                return False
-        return True
-
-    def forward(self) -> tuple[list[Tensor], list[Tensor]]:
-        if self._is_joint:
-            results = None
-            with contextlib.suppress(BrokenAssumptionError):
-                results = super().forward()
-            may_break = self.variant.graph.has_assumptions
-            if (
-                not may_break
-                or self._replicas.peers.agree("a branch", bool(results))[0]
-            ) and results:
-                self._replicas.take_over()
-                return results
-            (self._library, self.seed), self._is_joint = self._own, False
-        return super().forward()
-
-    def _library_for_backward(
+    def _wanted_by_all(
         self, wanted: frozenset[int], blocks: Sequence[Tensor]
-    ) -> Library:
-        if not self._is_joint:
-            return super()._library_for_backward(wanted, blocks)
-        replicas = self._replicas
-        is_intact = not self._is_used_up and self._library.has_saved_in(blocks)
-        # The script wants this process's own gradients of `torch.autograd.grad`.
-        is_plain = is_plain_backward()
-        opinion = self.variant.graph.digest, sorted(wanted), is_intact, is_plain
-        is_agreed = replicas.peers.agree("a backward pass", opinion)[0]
-        library = (
-            replicas.library_for(self, wanted)
-            if is_agreed and is_plain
-            else None
-        )
-        self._gives_means = library is not None
-        if not library and self.variant.graph.draws:
-            raise InputError(
-                "this backward pass needs each process's own gradients, but "
-                "the processes have drawn their dropout masks together; "
-                "compile the module before DistributedDataParallel wraps it"
-            )
-        own = super()._library_for_backward(wanted, blocks)
-        return library or own
+    ) -> frozenset[int]:
+        # This number asks all processes to repeat the forward pass.
+        repeat = len(self.recording.outputs)
+        if self._is_used_up or not self._library.has_saved_in(blocks):
+            wanted |= {repeat}
+        wanted = self._peers.union("a backward pass", wanted, repeat + 1)
+        self._is_used_up = repeat in wanted
+        return wanted - {repeat}
 
     def backward(
         self, saved: Sequence[Tensor], incoming: Sequence[Tensor | None]
     ) -> Gradients:
-        if not self._is_joint:
-            return super().backward(saved, incoming)
-        self._replicas.begin_backward()
-        self._gives_means = False
-        gradients = super().backward(saved, incoming)
-        if self._gives_means:
-            found = zip(self.variant.trained, gradients, strict=True)
-            sums = [
-                x
-                for i, x in found
-                if x is not None and i >= self.recording.first_slot
-            ]
-            for each in sums:
-                each.div_(self._replicas.peers.size)
-            self._replicas.note_means(sums)
+        """The function adds the processes' gradients of a weight.
+
+        Dividing the outputs' gradients makes that the mean, and saves a pass
+        over all weights. An input's gradient is then multiplied again.
+        """
+        size, first_slot = self._peers.size, self.recording.first_slot
+        divided = [x if x is None else x / size for x in incoming]
+        gradients = super().backward(saved, divided)
+        for index, each in zip(self.variant.trained, gradients, strict=True):
+            if each is not None and index < first_slot:
+                each.mul_(size)
         return gradients
 
-    def differentiate_eagerly(
-        self, incoming: Sequence[Tensor | None]
-    ) -> Gradients:
-        gradients = super().differentiate_eagerly(incoming)
-        if self._is_joint:
-            replicas = self._replicas
-            replicas.begin_backward()
-            # A later pass may reach the weights through these gradients alone.
-            for each in gradients:
-                if each is not None and each.requires_grad:
-                    each.register_hook(lambda _: replicas.begin_backward())
-        return gradients
+
+class Team:
+    """The processes of one wrapper. All of them call its methods in step."""
+
+    # This names the wrapper in messages.
+    name: str
+    # This is the value of --weights-layout.
+    weights_layout: str
+    # True if the weights that `presenting` shows have no values.
+    is_hollow = False
+
+    def __init__(
+        self,
+        group: distributed.ProcessGroup,
+        device: torch.device,
+        options: Options,
+    ) -> None:
+        self._group, self._device, self._options = group, device, options
+        self.has_given_up = group.size() == 1
+        self._machine: str | None = None
+        self._flags: dict[str, Any] = {}
+        self._misses = 0
+        self._proven: set[str] = set()
+
+    # What differs between the wrappers.
+
+    def _obstacle(self, module: nn.Module) -> str:
+        """Returns why the wrapper has to communicate by itself, or nothing."""
+        raise NotImplementedError
+
+    def _bytes_to_send(self, module: nn.Module) -> int:
+        """Returns the bytes of weights whose traffic a plan could shorten."""
+        raise NotImplementedError
+
+    def _is_ready(self, module: nn.Module) -> bool:
+        """False if this call needs the wrapper, as while it accumulates."""
+        raise NotImplementedError
+
+    def _execution_of(
+        self, variant: Variant, call: Call, seed: int
+    ) -> JointExecution:
+        raise NotImplementedError
+
+    def _is_slow(self, machine: Machine, size: int) -> bool:
+        return 2 * size / machine.bytes_per_second > _WORTHWHILE_SECONDS
+
+    def suits(self, module: nn.Module) -> bool:
+        """Unlike `_is_ready`, this may differ between the processes."""
+        return True
+
+    def presenting(
+        self, module: nn.Module
+    ) -> contextlib.AbstractContextManager[None]:
+        """Shows the module as it would be without the wrapper."""
+        return contextlib.nullcontext()
+
+    def tile_of(self, weight: Tensor) -> Tensor:
+        """Returns this process's part of a weight that `presenting` shows."""
+        return weight
+
+    def whole_of(self, weight: Tensor) -> Tensor:
+        return weight
+
+    def rows_of(self, whole: Tensor) -> Tensor:
+        """Returns this process's part of a tensor that is shaped like a weight."""
+        return whole
+
+    # Deciding.
+
+    def give_up(self, cause: str) -> None:
+        text = f"the processes of {self.name} cannot share a plan: {cause}"
+        if self._options.has_plan and self._options.is_strict:
+            raise InputError(text)
+        if self._options.has_plan:
+            warn(f"each process compiles its own calls, since {text}")
+        self.has_given_up = True
+
+    def takes_call(self, module: nn.Module) -> bool:
+        """If this is true, `run` must follow."""
+        if self.has_given_up or not self._is_ready(module):
+            return False
+        if not self._flags:
+            self._begin(module)
+        return not self.has_given_up
+
+    def _begin(self, module: nn.Module) -> None:
+        options, size = self._options, self._group.size()
+        if (ranks := options.plan.get("ranks", 1)) not in (1, size):
+            raise InputError(
+                f"ranks= is {ranks}, but each of {self.name}'s {size} "
+                "processes is one rank; leave ranks= out"
+            )
+        backend = distributed.get_backend(self._group)
+        is_on_gpus = self._device.type == "cuda"
+        if not is_on_gpus and "gloo" not in backend:
+            return self.give_up(f"their backend is {backend}, expected gloo")
+        if obstacle := self._obstacle(module):
+            return self.give_up(obstacle)
+        # A script that has chosen another backend may have no working NCCL.
+        if not options.has_plan and (
+            self._bytes_to_send(module) < _FEWEST_BYTES
+            or (is_on_gpus and "nccl" not in backend)
+        ):
+            return self.give_up("")
+        self.peers = Peers(self._group, self._device)
+        self._flags = {**options.plan, "ranks": size, "batch": size}
+        if is_on_gpus:
+            own = torch.cuda.get_device_capability(self._device)
+            kinds = sorted({*map(tuple, self.peers.gather(own, torch.int32))})
+            names = ",".join(f"sm_{a}{b}" for a, b in kinds)
+            self._flags["arch"] = options.flags.get("arch", names)
+        if "machine" not in options.plan:
+            machine = measure(self.peers)
+            self._machine = machine.text
+            self.has_given_up = not (
+                options.has_plan
+                or machine.is_unequal
+                or self._is_slow(machine, self._bytes_to_send(module))
+            )
+
+    def graph_of(self, recording: Recording, own: Graph) -> Graph:
+        """Maps the graph of this process's call over all processes."""
+        if recording.written:
+            raise InputError("forward() writes its weights")
+        data = {ROWS, *recording.operand_names[: recording.first_slot]}
+        shapes = [
+            f"{x.name}={'x'.join(map(str, ['N', *(x.shape or ())]))}"
+            for x in own.model.graph.inputs
+            if x.name in data
+        ]
+        return dataclasses.replace(
+            own,
+            flags={**own.flags, **self._flags, "shape": shapes},
+            peers=self.peers,
+            machine=self._machine,
+            weights_layout=self.weights_layout,
+        )
+
+    # Calling.
+
+    def run(
+        self,
+        found: tuple[Variant, Call] | str | None,
+        prepare: Callable[[Variant, Call], None],
+    ) -> Any:
+        """Returns the call's result, or ABSENT if the wrapper has to take it.
+
+        `found` is this process's variant and call, or why it can have none, or
+        None if it has none this time. `prepare` compiles and rehearses.
+        """
+        opinion: object = bool(found)
+        seed = 0
+        if isinstance(found, tuple):
+            variant, call = found
+            opinion = variant.graph.digest, sorted(variant.wanted)
+            if variant.graph.draws:
+                seed = draw_seed(self._device) % (1 << NUMBER_BITS)
+        is_agreed, seed = self.peers.agree("a forward pass", opinion, seed)
+        if is_agreed and isinstance(found, str):
+            self.give_up(found)
+        elif is_agreed and found and self._prove(variant, call, prepare):
+            with contextlib.suppress(BrokenAssumptionError):
+                result = variant.run(
+                    call, self._execution_of(variant, call, seed)
+                )
+                self._misses = 0
+                return result
+        self._misses += 1
+        if self._misses >= _MOST_MISSES and not self._options.has_plan:
+            self.has_given_up = True
+        return ABSENT
+
+    def _prove(
+        self,
+        variant: Variant,
+        call: Call,
+        prepare: Callable[[Variant, Call], None],
+    ) -> bool:
+        """One process may trace a known graph again, so the digests are kept."""
+        if variant.graph.digest in self._proven:
+            return variant.prepare(variant.wanted)
+        try:
+            with self.peers.together("the compilation", InputError):
+                prepare(variant, call)
+        except InputError as error:
+            self.give_up(str(error))
+            return False
+        self._proven.add(variant.graph.digest)
+        return True
+
+    def require_fit(self, variant: Variant) -> None:
+        """Checks that a new function takes the tensors that this process has."""
+        recording = variant.recording
+        library = variant.library_for(variant.wanted)
+        names = recording.operand_names[recording.first_slot :]
+        with self.peers.together("the check of the function", InputError):
+            for i, form in enumerate(recording.outputs):
+                shape = 1, *form.shape
+                if library.shapes.get(output_name(i), shape) != shape:
+                    raise InputError("a result of forward() needs no input")
+            for name, slot in zip(names, recording.slots, strict=True):
+                size = self.tile_of(slot.table[slot.key]).numel()
+                if math.prod(library.shapes.get(name, [size])) != size:
+                    raise InputError(f"each process needs all of '{slot.name}'")

@@ -8,7 +8,6 @@ values and temporaries are all tensors of PyTorch's allocator.
 
 import ctypes as c
 import dataclasses
-import mmap
 import os
 import threading
 import weakref
@@ -17,15 +16,14 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from torch import Tensor
+from torch import Tensor, distributed
 
 from ..errors import InputError
 from . import c_interface as interface
 from .c_interface import Kind
+from .memory import SPARE_BLOCKS, fitted, new_result, shaped_like
 from .peers import Peers
 
-_ALIGNMENT, _HUGE_PAGE = 16, 1 << 21
-_LIBC = c.CDLL(None)
 # These are by DLPack's code and the number of bits.
 _TYPES = {
     (0, 8): torch.int8,
@@ -38,6 +36,7 @@ _TYPES = {
     (4, 16): torch.bfloat16,
     (6, 8): torch.bool,
 }
+_OLDEST = {"cuDNN": (9, 10), "NCCL": (2, 28)}
 _GRADIENTS = Kind.INPUT_GRADIENT, Kind.WEIGHT_GRADIENT
 _RESULTS = Kind.OUTPUT, *_GRADIENTS
 _VARIABLES = Kind.WEIGHT, Kind.BUFFER, Kind.STATE
@@ -52,44 +51,6 @@ class PassError(RuntimeError):
     """A pass has failed, as on an index that is out of range."""
 
 
-class _SpareBlocks:
-    """Keeps large blocks of host memory from one call for the next.
-
-    PyTorch caches a GPU's memory, but returns the host's to the system, and each
-    page of a new block costs a fault.
-    """
-
-    _SMALLEST = 1 << 20
-
-    def __init__(self) -> None:
-        self._spare: list[torch.UntypedStorage] = []
-        self._lock = threading.RLock()
-
-    def take(self, size: int, device: torch.device) -> Tensor:
-        block = torch.empty(0, dtype=torch.uint8, device=device)
-        if device.type == "cpu" and size >= self._SMALLEST:
-            with self._lock:
-                self._spare.sort(key=len)
-                for i, each in enumerate(self._spare):
-                    if len(each) >= size:
-                        return block.set_(self._spare.pop(i), 0, (size,))
-                # Growing shapes must not leave a block of each size.
-                del self._spare[-1:]
-        return block.new_empty(size)
-
-    def give(self, block: Tensor) -> None:
-        if block.is_cpu and len(block) >= self._SMALLEST:
-            with self._lock:
-                self._spare.append(block.untyped_storage())
-
-    def clear(self) -> None:
-        with self._lock:
-            self._spare.clear()
-
-
-SPARE_BLOCKS = _SpareBlocks()
-
-
 @dataclasses.dataclass(frozen=True, slots=True)
 class Listed:
     """A tensor that a pass takes on some rank."""
@@ -101,46 +62,6 @@ class Listed:
     # This is the shape of the whole tensor, of which the rank has some `rows`.
     shape: tuple[int, ...]
     rows: slice | None
-
-
-def _new(result: Listed, device: torch.device) -> Tensor:
-    """Asks for huge pages on the host, where each new page costs a fault."""
-    tensor = torch.empty(result.shape, dtype=result.dtype, device=device)
-    skipped = -tensor.data_ptr() % _HUGE_PAGE
-    size = (tensor.nbytes - skipped) // _HUGE_PAGE * _HUGE_PAGE
-    if tensor.is_cpu and size > 0:
-        start = c.c_void_p(tensor.data_ptr() + skipped)
-        _LIBC.madvise(start, c.c_size_t(size), mmap.MADV_HUGEPAGE)
-    return tensor
-
-
-def _fitted(tensor: Tensor, dtype: torch.dtype, device: torch.device) -> Tensor:
-    """Returns the tensor if a kernel can read it, and otherwise a copy."""
-    if (
-        tensor.dtype is dtype
-        and tensor.is_contiguous()
-        and tensor.device == device
-        and tensor.data_ptr() % _ALIGNMENT == 0
-    ):
-        return tensor
-    tensor = tensor.detach()
-    if tensor.is_complex():
-        tensor = torch.view_as_real(tensor.resolve_conj())
-    return tensor.to(
-        device, dtype, copy=True, memory_format=torch.contiguous_format
-    )
-
-
-def shaped_like(values: Tensor, tensor: Any) -> Tensor:
-    """Undoes `_fitted`. `tensor` may be anything with a dtype and a shape."""
-    if tensor.dtype.is_complex:
-        values = torch.view_as_complex(values)
-    if values.shape != tensor.shape:
-        # A view could not be written in place once autograd has returned it.
-        values = values.new_empty(0).set_(
-            values.untyped_storage(), 0, tensor.shape
-        )
-    return values.to(tensor.dtype)
 
 
 class _Rank:
@@ -209,7 +130,7 @@ class _Rank:
             is_written = each.kind in _RESULTS or each.name in written
             if each.rows:
                 view = whole.detach().view(each.shape)[each.rows]
-                tile = _fitted(view, each.dtype, self.device)
+                tile = fitted(view, each.dtype, self.device)
                 returns += [(view, tile)] * (is_written and tile is not view)
             else:
                 tile = whole.to(
@@ -253,8 +174,26 @@ def _devices_for(ranks: int, home: torch.device) -> list[torch.device]:
     return [home, *(x for x in gpus if x != home)][:ranks]
 
 
+def _require_versions() -> None:
+    """A function gets the cuDNN and the NCCL that PyTorch has loaded."""
+    found = {}
+    if cudnn := torch.backends.cudnn.version():
+        found["cuDNN"] = cudnn // 10000, cudnn // 100 % 100
+    if distributed.is_available() and distributed.is_nccl_available():
+        found["NCCL"] = torch.cuda.nccl.version()[:2]
+    for name, version in found.items():
+        if version < (oldest := _OLDEST[name]):
+            raise InputError(
+                f"PyTorch {torch.__version__} has loaded {name} "
+                f"{version[0]}.{version[1]}, expected {oldest[0]}.{oldest[1]} "
+                "or newer; upgrade PyTorch, or use train()"
+            )
+
+
 def _load(path: Path, device: torch.device) -> c.CDLL:
     """ctypes binds all symbols at once, so a missing one fails here."""
+    if device.type == "cuda":
+        _require_versions()
     try:
         return c.CDLL(str(path))
     except OSError as error:
@@ -281,7 +220,7 @@ class Library:
     Attributes:
         weights: The variables that the backward pass reads.
         state: The variables that the forward pass changes by itself.
-        outputs: The shape of each output.
+        shapes: The shape of each tensor of the forward pass, as the caller has it.
         bytes: How much memory a call takes on all ranks.
     """
 
@@ -310,9 +249,7 @@ class Library:
         own = self._ranks[0]
         self.weights = [x.name for x in own.backward if x.kind in _VARIABLES]
         self.state = [x.name for x in own.forward if x.kind is Kind.STATE]
-        self.outputs = {
-            x.name: x.shape for x in own.forward if x.kind is Kind.OUTPUT
-        }
+        self.shapes = {x.name: x.shape for x in own.forward}
         self.has_backward = bool(first.has_backward)
         self.bytes = sum(x.saved_bytes + x.temporary_bytes for x in self._ranks)
 
@@ -321,18 +258,33 @@ class Library:
         )
         if home.type == "cuda":
             options.gpus = (c.c_int * len(devices))(*(x.index for x in devices))
-        if peers:
-            options.connection, options.rank = interface.MESSAGES, peers.rank
-            options.messages = c.pointer(peers.messages)
         self._handle = c.c_void_p()
-        self._check(
-            self._c.partita_open(c.byref(options), c.byref(self._handle))
-        )
+        try:
+            if peers:
+                self._connect(options, peers)
+            self._check(
+                self._c.partita_open(c.byref(options), c.byref(self._handle))
+            )
+        except PassError as error:
+            raise InputError(str(error)) from None
         # The calls of several threads take turns, and none outlives the handle.
         self._lock = threading.RLock()
         self._closing = weakref.finalize(
             self, _close, self._c, self._handle, self._owner
         )
+
+    def _connect(self, options: interface.Options, peers: Peers) -> None:
+        options.rank = peers.rank
+        if peers.device.type == "cpu":
+            options.connection = interface.MESSAGES
+            options.messages = c.pointer(peers.messages)
+            return
+        identifier = c.create_string_buffer(interface.NCCL_ID_BYTES)
+        with peers.together("the start of NCCL", PassError):
+            if peers.rank == 0:
+                self._check(self._c.partita_make_nccl_id(identifier))
+        options.connection = interface.NCCL
+        options.nccl_id = peers.of_first(identifier.raw)
 
     @property
     def is_open(self) -> bool:
@@ -420,9 +372,11 @@ class Library:
         tensors, outputs, copied = {}, {}, []
         for each in first.forward:
             if each.kind is Kind.OUTPUT:
-                outputs[each.name] = tensor = _new(each, first.device)
+                outputs[each.name] = tensor = new_result(
+                    each.shape, each.dtype, first.device
+                )
             else:
-                tensor = _fitted(
+                tensor = fitted(
                     real := given[each.name], each.dtype, first.device
                 )
                 if tensor is not real and each.name in written:
@@ -461,14 +415,16 @@ class Library:
                 each.name
             )
             if each.kind in _GRADIENTS:
-                gradients[each.name] = tensor = _new(each, first.device)
+                gradients[each.name] = tensor = new_result(
+                    each.shape, each.dtype, first.device
+                )
             elif given is None and each.kind is Kind.OUTPUT_GRADIENT:
                 tensor = torch.zeros(
                     each.shape, dtype=each.dtype, device=first.device
                 )
             else:
                 assert given is not None
-                tensor = _fitted(given, each.dtype, first.device)
+                tensor = fitted(given, each.dtype, first.device)
             tensors[each.index] = tensor
         self._run(False, tensors, blocks, seed)
         return gradients

@@ -3,19 +3,20 @@
 """Connects the ranks of a function through the script's own process group.
 
 So Partita opens no port, and a process that hangs meets the group's timeout.
+CPUs send their data by the group's `send` and `recv`. GPUs get a communicator of
+NCCL, whose identifier the group passes on.
+
+The processes also exchange a few numbers before each pass. Those of GPUs go
+through the group's store, since the host would have to wait for a collective.
 """
 
+import contextlib
 import ctypes as c
 import hashlib
 import itertools
 import json
-import math
-import os
-import re
-import time
-import zlib
-from collections.abc import Callable
-from pathlib import Path
+import secrets
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any
 
 import torch
@@ -25,35 +26,27 @@ from . import c_interface as interface
 
 # The script's own messages are unlikely to have such tags.
 _FIRST_TAG = 1 << 28
-_PROBE_BYTES, _PROBE_SIDE, _PROBE_ROUNDS = 1 << 21, 512, 5
-# A CPU moves about one byte of memory in the time of so many operations.
-_FLOPS_PER_BYTE = 8
+# The sum of such numbers over all processes fits into 63 bits.
+NUMBER_BITS = 40
 
 
-def _fastest(work: Callable[[], object]) -> float:
-    def seconds() -> float:
-        began = time.perf_counter()
-        work()
-        return time.perf_counter() - began
-
-    return min(seconds() for _ in range(_PROBE_ROUNDS))
-
-
-def _rounded(value: float) -> float:
-    """Equal machines must give equal figures, or no run would find its function."""
-    return float(2.0 ** round(math.log2(value)))
+def _hashed(value: object) -> int:
+    digest = hashlib.sha256(repr(value).encode()).digest()
+    return int.from_bytes(digest[: NUMBER_BITS // 8])
 
 
 class Peers:
-    """The processes of a group with the backend gloo.
+    """The processes of a group. All of them call the same methods in turn.
 
     Attributes:
-        messages: The transport that a function is opened with.
+        messages: The transport that a function for CPUs is opened with.
         failure: What the transport has last raised.
     """
 
-    def __init__(self, group: distributed.ProcessGroup) -> None:
-        self._group = group
+    def __init__(
+        self, group: distributed.ProcessGroup, device: torch.device
+    ) -> None:
+        self._group, self.device = group, device
         self.rank: int = group.rank()
         self.size: int = group.size()
         self.failure: BaseException | None = None
@@ -66,6 +59,9 @@ class Peers:
                 self._guarded(lambda x: self._requests.pop(x).wait())
             ),
         )
+        # torchrun's store outlives a restart, so each start has keys of its own.
+        self._prefix = f"partita/{self.of_first(secrets.token_bytes(8)).hex()}"
+        self._rounds = itertools.count()
 
     def _guarded(self, work: Callable[..., object]) -> Callable[..., int]:
         """No exception can pass through the C interface."""
@@ -92,91 +88,67 @@ class Peers:
 
         return begin
 
-    def _gather(self, own: Tensor) -> list[Any]:
-        parts = [torch.empty_like(own) for _ in range(self.size)]
-        distributed.all_gather(parts, own, self._group)
+    def add_up(self, tensor: Tensor) -> Tensor:
+        distributed.all_reduce(tensor, group=self._group)
+        return tensor
+
+    def gather(self, own: Sequence[Any], dtype: torch.dtype) -> list[list[Any]]:
+        """Returns the numbers of each process. The host waits for its device."""
+        given = torch.tensor(own, dtype=dtype, device=self.device)
+        parts = [torch.empty_like(given) for _ in range(self.size)]
+        distributed.all_gather(parts, given, self._group)
         return [x.tolist() for x in parts]
+
+    def of_first(self, own: bytes) -> bytes:
+        return bytes(self.gather(list(own), torch.uint8)[0])
+
+    def _totals(self, own: list[int]) -> list[int]:
+        if self.device.type == "cpu":
+            return [*map(sum, zip(*self.gather(own, torch.int64), strict=True))]
+        # The last process to arrive adds for all, so the store's load is linear.
+        store, number = self._group.get_group_store(), next(self._rounds)
+        key, last_key = (f"{self._prefix}/{x}" for x in (number, number - 1))
+        store.append(f"{key}/parts", f"{json.dumps(own)}\n")
+        if store.add(f"{key}/count", 1) == self.size:
+            parts = map(json.loads, store.get(f"{key}/parts").splitlines())
+            totals = map(sum, itertools.zip_longest(*parts, fillvalue=0))
+            store.set(key, json.dumps([*totals]))
+            for suffix in "", "/parts", "/count":
+                store.delete_key(last_key + suffix)
+        return list(json.loads(store.get(key)))
 
     def agree(
         self, subject: str, opinion: object, number: int = 0
     ) -> tuple[bool, int]:
-        """Returns whether all have the same opinion, and the first one's number."""
-        digests = (
-            hashlib.sha256(repr(x).encode()).digest()[:7]
-            for x in (subject, opinion)
-        )
-        own = [*(int.from_bytes(x) for x in digests), number]
-        found = self._gather(torch.tensor(own, device="cpu"))
-        if any(x[0] != own[0] for x in found):
+        """Returns whether all have the same opinion, and the sum of the numbers."""
+        own = [_hashed(subject), _hashed(opinion), number]
+        totals = self._totals(own)
+        if totals[0] != own[0] * self.size:
             raise RuntimeError(
                 f"this process is at {subject} of a compiled module, and "
-                "another is not; all processes of DDP must take the same passes"
+                "another is not; all processes must take the same passes"
             )
-        return all(x[1] == own[1] for x in found), found[0][2]
+        return totals[1] == own[1] * self.size, totals[2]
 
-    def add_up(self, tensor: Tensor) -> None:
-        distributed.all_reduce(tensor, group=self._group)
+    def all(self, subject: str, holds: bool) -> bool:
+        return self.agree(subject, None, holds)[1] == self.size
 
-    def _seconds_to_pass_on(self, size: int) -> float:
-        outgoing, incoming = torch.zeros(
-            2, size, dtype=torch.uint8, device="cpu"
-        )
+    def union(
+        self, subject: str, own: Collection[int], limit: int
+    ) -> frozenset[int]:
+        """Joins sets of numbers below `limit`. One round will do for equal ones."""
+        if self.agree(subject, sorted(own))[0]:
+            return frozenset(own)
+        counts = self._totals([int(i in own) for i in range(limit)])
+        return frozenset(i for i, count in enumerate(counts) if count)
 
-        def pass_on() -> None:
-            before, after = ((self.rank + x) % self.size for x in (-1, 1))
-            receipt = self._group.recv([incoming], before, _FIRST_TAG - 1)
-            self._group.send([outgoing], after, _FIRST_TAG - 1).wait()
-            receipt.wait()
-
-        def go_round() -> None:
-            # One transfer alone may find its data waiting.
-            pass_on()
-            pass_on()
-
-        return _fastest(go_round) / 2
-
-    def measure(self) -> tuple[str, float, bool]:
-        """Returns a machine file, the links' bytes per second, and whether the
-        processes differ in speed. All processes get the same."""
-        matrix = torch.ones(_PROBE_SIDE, _PROBE_SIDE, device="cpu")
-        with torch.autocast("cpu", enabled=False):
-            flops = 2 * _PROBE_SIDE**3 / _fastest(lambda: matrix @ matrix)
-        processor = re.findall(
-            "model name.*", Path("/proc/cpuinfo").read_text()
-        )[:1]
-        own = [
-            flops,
-            zlib.crc32(repr(processor).encode()),
-            os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
-            self._seconds_to_pass_on(1),
-            self._seconds_to_pass_on(_PROBE_BYTES),
-        ]
-        found = self._gather(
-            torch.tensor(own, dtype=torch.float64, device="cpu")
-        )
-        speeds, kinds, memories, latencies, transfers = zip(*found, strict=True)
-        speeds = tuple(
-            _rounded(max(speeds)) * _rounded(x / max(speeds)) for x in speeds
-        )
-        rate = _rounded(_PROBE_BYTES / max(transfers))
-        # Kinds of other names are known to round differently.
-        groups = [
-            {
-                "kind": f"cpu {kind:.0f} {x:.0f}",
-                "flops": f"{x / 1e9} G",
-                "bandwidth": f"{x / _FLOPS_PER_BYTE:.0f} B/s",
-                "memory": f"{min(memories):.0f} B",
-            }
-            for x, kind in zip(speeds, kinds, strict=True)
-        ]
-        latency = _rounded(max(latencies) ** 0.5) ** 2
-        link = {
-            "bandwidth": f"{rate:.0f} B/s",
-            "latency": f"{1e6 * latency:.3f} us",
-        }
-        machine = {
-            "name": "the process group",
-            "groups": groups,
-            "links": {"between": link},
-        }
-        return json.dumps(machine), rate, len(set(speeds)) > 1
+    @contextlib.contextmanager
+    def together(self, subject: str, kind: type[Exception]) -> Iterator[None]:
+        """If the block raises such an error in one process, it does so in all."""
+        try:
+            yield
+        except kind:
+            self.all(subject, False)
+            raise
+        if not self.all(subject, True):
+            raise kind(f"{subject} has failed in another process")

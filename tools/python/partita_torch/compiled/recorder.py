@@ -25,9 +25,8 @@ from ..errors import InputError
 from ..exporting.onnx.stored_state import leave_out, writes_of
 from ..exporting.pipeline.tracer import Tracer, traceable
 from ..exporting.pipeline.translation import translate
-from ..exporting.torch_internals import (
-    DisableTorchFunction,
-)
+from ..exporting.placeholders import placeholder_like
+from ..exporting.torch_internals import DisableTorchFunction
 from ..exporting.tracing.autocast import outside_of_autocast
 from . import nests
 from .calls import Call
@@ -135,7 +134,11 @@ class Recorder:
         self._older = Reach(call.roots())
         self._loose: list[Tensor] = []
         self._draws: list[Form] = []
-        self._slots = slots_of(call.module)
+        # The buffers of a joint call are variables, and so inputs of the graph.
+        varying = {x.identity for x in call.variables}
+        slots = slots_of(call.module)
+        self._slots = [x for x in slots if (id(x.table), x.key) not in varying]
+        self._hidden = [x for x in slots if (id(x.table), x.key) in varying]
         self._real = [x.table[x.key] for x in self._slots]
         self._fed: list[int] = []
         self._floats: set[int] = set()
@@ -158,6 +161,7 @@ class Recorder:
         """Returns the parameters and buffers on the CPU, without their hooks."""
         made: dict[int, Tensor] = {}
         settings = self.call.settings
+        is_hollow = self.call.team and self.call.team.is_hollow
         parameters = set(map(id, self.call.module.parameters()))
         for slot, real in zip(self._slots, self._real, strict=True):
             _require_plain(slot.name, real)
@@ -172,7 +176,12 @@ class Recorder:
                     f"the buffer '{slot.name}' requires a gradient"
                 )
             if id(real) not in made:
-                copy = real.detach().cpu()
+                if is_hollow and id(real) in parameters:
+                    copy = placeholder_like(
+                        torch.empty_like(real, device="meta")
+                    )
+                else:
+                    copy = real.detach().cpu()
                 made[id(real)] = (
                     nn.Parameter(copy, is_trained)
                     if id(real) in parameters
@@ -212,6 +221,7 @@ class Recorder:
             _start_autograd()
             self._stand_in_state = self._stand_ins()
             enter(with_stand_ins(self._slots, self._stand_in_state))
+            enter(with_stand_ins(self._hidden, [None] * len(self._hidden)))
             enter(torch.autocast(self.call.settings.device.type, enabled=False))
             enter(plain_fp32())
             # PyTorch runs the module's own hooks around the compiled call.
@@ -277,6 +287,7 @@ class Recorder:
             call.settings.device,
             dict(zip(map(id, originals), traced, strict=True)),
             own[first_draw:],
+            is_joint=call.team is not None,
         )
         dry = DryRun(
             call.roots(),

@@ -22,7 +22,7 @@ import torch
 from torch import Tensor, nn
 
 from . import draws
-from .calls import Settings
+from .calls import Call, Settings
 from .dry_run import (
     DryRun,
     Slot,
@@ -81,6 +81,12 @@ class Recording:
     def first_slot(self) -> int:
         return len(self.operand_names) - len(self.slots)
 
+    def operands_with(self, inputs: Sequence[Tensor]) -> list[Tensor]:
+        """`inputs` are the first group. This makes the draws."""
+        drawn = [x.draw() for x in self.draws]
+        state = (x.table[x.key] for x in self.slots)
+        return [*inputs, *self.loose, *drawn, *state]
+
     @contextlib.contextmanager
     def eagerly(
         self,
@@ -117,6 +123,30 @@ class Recording:
             for index, output in self.rewrites.items():
                 outputs[output] = inputs[index]
             yield outputs
+
+    def learn_types(self, call: Call, inputs: Sequence[Tensor]) -> None:
+        """Gives the outputs the types that a GPU's autocast gives them.
+
+        The trace has run on the host, in fp32. This pass in PyTorch keeps no
+        activations, and writes only to copies.
+        """
+        generators = [
+            torch.default_generator,
+            draws.default_generator(self.settings.device),
+            *(x.generator for x in self.draws),
+        ]
+        with draws.GeneratorStates(generators).repeated():
+            operands = [
+                x.detach()
+                if isinstance(x, nn.Parameter) and i not in self.written
+                else x.detach().clone()
+                for i, x in enumerate(self.operands_with(inputs))
+            ]
+            with self.eagerly(call.module, call.forward, operands) as found:
+                self.outputs = [
+                    form if x is None else Form(form.shape, x.dtype)
+                    for form, x in zip(self.outputs, found, strict=True)
+                ]
 
 
 def output_name(index: int) -> str:

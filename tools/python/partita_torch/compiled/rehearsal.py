@@ -8,6 +8,8 @@ agree within the tolerances of `train`'s rehearsal, and PyTorch computes in fp32
 
 A function draws other dropout masks than PyTorch. So if the graph draws random
 numbers, a copy with fixed ones and without dropout is compiled for the rehearsal.
+
+The processes of a joint function rehearse together, each on its own call.
 """
 
 import contextlib
@@ -29,7 +31,9 @@ from ..rehearsal.passes import Pass, digest_of_code
 from ..rehearsal.procedure import rehearse, unexplained
 from .calls import Call
 from .draws import GeneratorStates
-from .library import BrokenAssumptionError, PassError, shaped_like
+from .joint import Team
+from .library import BrokenAssumptionError, PassError
+from .memory import shaped_like
 from .recording import ROWS, output_name
 from .variant import Variant
 
@@ -49,14 +53,9 @@ class _Rehearsal:
         )
         self._library = variant.library_for(variant.wanted)
         with self._same_draws():
-            drawn = [x.draw() for x in recording.draws]
-        state = (x.table[x.key] for x in recording.slots)
-        self._operands = [
-            *variant.inputs_of(call),
-            *recording.loose,
-            *drawn,
-            *state,
-        ]
+            self._shown = recording.operands_with(variant.inputs_of(call))
+        # Sharded weights are gathered once there is room for them.
+        self._operands = self._shown
         self._changed = variant.changed_by(self._library)
         self._outputs = {
             i: name for name, i in recording.templates.named.items()
@@ -65,6 +64,11 @@ class _Rehearsal:
             i: f"the new {self._names[x]}"
             for x, i in recording.rewrites.items()
         }
+
+    def _together(self) -> contextlib.AbstractContextManager[None]:
+        if team := self._call.team:
+            return team.peers.together("the rehearsal", SkippedError)
+        return contextlib.nullcontext()
 
     @contextlib.contextmanager
     def _same_draws(self) -> Iterator[None]:
@@ -149,19 +153,22 @@ class _Rehearsal:
             library = variant.function_of(
                 variant.graph.with_fixed_draws(), variant.wanted
             ).open()
-        operands = list(self._operands)
+        operands = list(self._shown)
+        if team := self._call.team:
+            operands = [*map(team.tile_of, operands)]
         for index in self._changed:
             operands[index] = widened(operands[index].detach())
         given = dict(zip(self._names, operands, strict=True)) | {
             ROWS: variant.rows
         }
-        try:
-            found, blocks = library.forward(
-                given, [self._names[i] for i in self._changed], seed=0
-            )
-            library.synchronize()
-        except (BrokenAssumptionError, PassError) as error:
-            raise SkippedError(str(error)) from error
+        with self._together():
+            try:
+                found, blocks = library.forward(
+                    given, [self._names[i] for i in self._changed], seed=0
+                )
+                library.synchronize()
+            except (BrokenAssumptionError, PassError) as error:
+                raise SkippedError(str(error)) from error
         outputs = {
             i: shaped_like(found[output_name(i)], x)
             for i, x in enumerate(recording.outputs)
@@ -186,22 +193,52 @@ class _Rehearsal:
             {k: x for k, x in gradients.items() if k in reached},
         )
 
-    def compare(self, _folder: Path) -> str:
-        """Returns a line that says what agrees, or raises RehearsalError."""
+    def _require_memory(self) -> None:
+        device, team = self._variant.graph.device, self._call.team
         needed = _MEMORY_FACTOR * (
             self._library.bytes + sum(x.nbytes for x in self._operands)
         )
-        if self._variant.graph.device.type == "cpu" and needed > free_memory():
+        if device.type == "cuda":
+            cached = torch.cuda.memory_reserved(device)
+            cached -= torch.cuda.memory_allocated(device)
+            free = torch.cuda.mem_get_info(device)[0] + cached
+        else:
+            # All processes may be on this host.
+            free = free_memory() / (team.peers.size if team else 1)
+        if needed > free:
             raise SkippedError(
                 f"it needs about {needed / 1e9:.3g} GB, and less is free"
             )
-        right = self._eagerly()
-        if any(
-            math.isnan(norm(x))
-            for x in (*right.state.values(), *right.gradients.values())
-        ):
-            raise SkippedError("PyTorch's results have NaN")
+
+    def _as_own(self, team: Team, found: Outcome, right: Outcome) -> None:
+        """Turns each sum over the processes into this one's gradient, plus the
+        error of their mean. So the rest of the comparison needs no other process.
+        """
+        weights = self._names[self._recording.first_slot :]
+        for name in filter(right.gradients.__contains__, weights):
+            own = right.gradients[name].contiguous()
+            total = team.rows_of(team.peers.add_up(own.clone()))
+            error = (
+                found.gradients.get(name, 0 * total).view(total.shape) - total
+            )
+            found.gradients[name] = own.clone()
+            team.rows_of(found.gradients[name]).add_(error / team.peers.size)
+
+    def compare(self) -> str:
+        """Returns a line that says what agrees, or raises RehearsalError."""
+        with self._together():
+            self._require_memory()
+        if team := self._call.team:
+            wholes = {id(x): team.whole_of(x) for x in self._shown}
+            self._operands = [wholes[id(x)] for x in self._shown]
+        with self._together():
+            right = self._eagerly()
+            results = *right.state.values(), *right.gradients.values()
+            if any(math.isnan(norm(x)) for x in results):
+                raise SkippedError("PyTorch's results have NaN")
         found = self._compiled()
+        if team:
+            self._as_own(team, found, right)
         start = {k: torch.zeros_like(x) for k, x in right.state.items()}
         start |= {
             self._names[i]: self._operands[i].detach()
@@ -233,16 +270,22 @@ def rehearse_variant(variant: Variant, call: Call, cache: str | None) -> str:
     graph = variant.graph
     kind = (
         graph.operators,
-        graph.flags,
+        {k: x for k, x in graph.flags.items() if k != "shape"},
+        graph.weights_layout,
         variant.recording.operand_names,
         sorted(variant.wanted),
     )
     earlier = Pass(cache, digest_of_code(call.module), repr(kind))
-    if earlier.is_known():
+    is_known = earlier.is_known()
+    if graph.peers:
+        is_known = graph.peers.all("a rehearsal", is_known)
+    if is_known:
         return ""
-    with torch.inference_mode(False):
-        return rehearse(
-            _Rehearsal(variant, call).compare,
-            Path(tempfile.gettempdir()),
-            earlier,
-        )
+
+    def compare(_folder: Path) -> str:
+        with torch.inference_mode(False):
+            line = _Rehearsal(variant, call).compare()
+        earlier.remember()
+        return line
+
+    return rehearse(compare, Path(tempfile.gettempdir()), None)

@@ -38,12 +38,14 @@ def _is_wrapper(forward: Callable[..., Any]) -> bool:
     return str(getattr(forward, "__module__", "")).startswith(_WRAPPERS)
 
 
-def _is_sharded(layer: nn.Module) -> bool:
+def is_sharded(layer: nn.Module) -> bool:
     fsdp = sys.modules.get("torch.distributed.fsdp")
     return fsdp is not None and isinstance(layer, fsdp.FSDPModule)
 
 
-def needs_python(module: nn.Module, forward: Callable[..., Any]) -> bool:
+def needs_python(
+    module: nn.Module, forward: Callable[..., Any], passes_by_fsdp: bool
+) -> bool:
     """True if PyTorch has to act between the layers of the module.
 
     A wrapper such as DDP does, and so does a layer's hook of FSDP or on its
@@ -57,7 +59,7 @@ def needs_python(module: nn.Module, forward: Callable[..., Any]) -> bool:
         has_global_hooks
         or x._backward_hooks
         or x._backward_pre_hooks
-        or _is_sharded(x)
+        or (is_sharded(x) and not passes_by_fsdp)
         or _is_wrapper(x.forward)
         for x in module.modules()
         if x is not module

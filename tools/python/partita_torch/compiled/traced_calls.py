@@ -20,13 +20,42 @@ from ..exporting.torch_internals import (
     disable_current_modes,
 )
 from . import draws
-from .dry_run import (
-    Substitution,
-)
-
+from .dry_run import Substitution
 from .recording import Form
 
 _COLLECTIVES = "torch.distributed.distributed_c10d"
+
+
+def _own_batch_norm(
+    x: Tensor,
+    running_mean: Tensor | None,
+    running_variance: Tensor | None,
+    *,
+    weight: Tensor | None,
+    bias: Tensor | None,
+    momentum: float,
+    eps: float,
+    **_: Any,
+) -> Tensor:
+    """The compiler's own batch norm would join the samples of all processes."""
+    axes, count = [0, *range(2, x.dim())], x.numel() // x.shape[1]
+    if count == 1:
+        raise InputError(f"a batch norm{at_caller()} has one value per channel")
+    wide = x.float()
+    mean = wide.mean(axes, keepdim=True)
+    centered = wide - mean
+    variance = (centered * centered).mean(axes, keepdim=True)
+    for running, own in (
+        (running_mean, mean),
+        (running_variance, variance * (count / (count - 1))),
+    ):
+        if running is not None:
+            running.lerp_(own.detach().flatten().to(running.dtype), momentum)
+    scale = (variance + eps).rsqrt()
+    if weight is not None:
+        scale = scale * weight.view(mean.shape)
+    y = centered * scale
+    return (y if bias is None else y + bias.view(mean.shape)).to(x.dtype)
 
 
 class TracedCalls(Substitution):
@@ -38,6 +67,7 @@ class TracedCalls(Substitution):
         home: torch.device,
         stand_ins: dict[int, Tensor],
         drawn: Sequence[Tensor],
+        is_joint: bool,
     ) -> None:
         """`older` has the ids of the tensors that the module, on `home`, can reach.
 
@@ -45,6 +75,7 @@ class TracedCalls(Substitution):
         """
         super().__init__(stand_ins)
         self._older, self._home, self._drawn = older, home, drawn
+        self._is_joint = is_joint
         self.loose: list[Tensor] = []
         self.draws: list[tuple[draws.Draw, Form]] = []
         self.constants: dict[int, Tensor] = {}
@@ -72,6 +103,8 @@ class TracedCalls(Substitution):
             raise InputError(f"forward() retains a gradient{at_caller()}")
         if function is F.embedding and kwargs.get("sparse"):
             raise InputError(f"an embedding{at_caller()} has sparse gradients")
+        if function is F.batch_norm and self._is_joint and kwargs["training"]:
+            return _own_batch_norm(*args, **kwargs)
         if function is Tensor.add_:
             self.incremented.append(args[0])
         if not (draw := draws.draw_of(function, args, kwargs, self._home)):

@@ -265,9 +265,6 @@ class Variant:
             inputs[index] = self.rows
         return inputs
 
-    def execution_of(self, call: Call) -> Execution:
-        return Execution(self, call.module, call.forward, self.inputs_of(call))
-
     def run(self, call: Call, execution: Execution) -> Any:
         """Returns what `forward` would, and makes its changes.
 

@@ -62,11 +62,18 @@ def process_group() -> tuple[int, int]:
 
 
 def variables_of_group() -> dict[str, str]:
-    """Returns torchrun's variables for a group that it has not started."""
+    """Returns torchrun's variables for a group that it has not started.
+
+    A collective on objects would use GPU 0 in every process, unless the script
+    has chosen another. So the names go through the group's store.
+    """
     rank, size = process_group()
-    everyone: list[Any] = [None] * size
-    own = socket.gethostname(), secrets.token_hex(8)
-    distributed.all_gather_object(everyone, own)
+    store = distributed.group.WORLD.get_group_store()
+    prefix = f"partita/copies/{store.add(f'partita/calls/{rank}', 1)}"
+    own = f"{socket.gethostname()} {secrets.token_hex(8)}"
+    store.set(f"{prefix}/{rank}", own)
+    keys = [f"{prefix}/{x}" for x in range(size)]
+    everyone = [x.decode().rsplit(" ", 1) for x in store.multi_get(keys)]
     host, job = everyone[0]
     return {
         "RANK": str(rank),

@@ -1,0 +1,120 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Measures the devices and links of a process group, for the search.
+
+Each process becomes a node of its own, and all links get the rate of the group's
+all-reduce. That is the rate of the slowest link, so a plan never counts on more.
+"""
+
+import json
+import math
+import os
+import re
+import time
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import torch
+
+from .peers import Peers
+
+_ROUNDS = 3
+# A probe grows until it takes this long, which hides the cost of its launch.
+_PROBE_SECONDS, _LARGEST_SIDE = 2e-3, 8192
+_LINK_PROBE_BYTES = {"cpu": 1 << 21, "cuda": 1 << 25}
+# These are the operations in the time that one byte of memory takes to move.
+_FLOPS_PER_BYTE = {"cpu": 8, "cuda": 32}
+
+
+class Machine(NamedTuple):
+    # This is a machine file.
+    text: str
+    bytes_per_second: float
+    is_unequal: bool
+
+
+def _fastest(device: torch.device, work: Callable[[], object]) -> float:
+    def seconds() -> float:
+        began = time.perf_counter()
+        work()
+        torch.get_device_module(device).synchronize(device)
+        return time.perf_counter() - began
+
+    return min(seconds() for _ in range(_ROUNDS))
+
+
+def _rounded(value: float) -> float:
+    """Equal machines must give equal figures, or no run would find its function."""
+    return float(2.0 ** round(math.log2(value)))
+
+
+def _flops(device: torch.device, dtype: torch.dtype, side: int = 256) -> float:
+    matrix = torch.ones(side, side, dtype=dtype, device=device)
+    with torch.autocast(device.type, enabled=False):
+        seconds = _fastest(device, lambda: matrix @ matrix)
+    if seconds < _PROBE_SECONDS and side < _LARGEST_SIDE:
+        return _flops(device, dtype, 2 * side)
+    return 2 * side**3 / seconds
+
+
+def _figures_of(device: torch.device) -> list[float]:
+    """Returns a number for the kind, the memory, and the rates in 32 and 16 bits."""
+    flops = _flops(device, torch.float32)
+    if device.type == "cuda":
+        gpu = torch.cuda.get_device_properties(device)
+        half_flops = _flops(device, torch.float16)
+        return [10 * gpu.major + gpu.minor, gpu.total_memory, flops, half_flops]
+    processor = re.findall("model name.*", Path("/proc/cpuinfo").read_text())
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return [zlib.crc32(repr(processor[:1]).encode()), memory, flops, flops]
+
+
+def _relative(rates: tuple[float, ...]) -> list[float]:
+    """Rounds so that only a real difference tells two devices apart."""
+    return [_rounded(max(rates)) * _rounded(x / max(rates)) for x in rates]
+
+
+def measure(peers: Peers) -> Machine:
+    """All processes get the same result."""
+    device = peers.device
+    size = _LINK_PROBE_BYTES[device.type]
+    probe = torch.zeros(size // 4, dtype=torch.float32, device=device)
+    own = [
+        *_figures_of(device),
+        _fastest(device, lambda: peers.add_up(probe[:1])),
+        _fastest(device, lambda: peers.add_up(probe)),
+    ]
+    found = zip(*peers.gather(own, torch.float64), strict=True)
+    kinds, memories, flops, half_flops, latencies, transfers = found
+    groups: list[dict[str, Any]] = []
+    for kind, memory, speed, half_speed in zip(
+        kinds, memories, _relative(flops), _relative(half_flops), strict=True
+    ):
+        # Kinds of other names are known to round differently.
+        group = {
+            "kind": f"cpu {kind:.0f} {speed:.0f}",
+            "flops": f"{speed / 1e9} G",
+            "bandwidth": f"{speed / _FLOPS_PER_BYTE[device.type]:.0f} B/s",
+            "memory": f"{memory:.0f} B",
+        }
+        if device.type == "cuda":
+            group["kind"] = f"gpu {speed:.0f} (sm_{kind:.0f})"
+            group["half_flops"] = f"{half_speed / 1e9} G"
+        groups.append(group)
+    # A ring's all-reduce takes this many steps, each with a process's share.
+    steps = 2 * (peers.size - 1)
+    rate = _rounded(steps * size / peers.size / max(transfers))
+    latency = _rounded((max(latencies) / steps) ** 0.5) ** 2
+    link = {
+        "bandwidth": f"{rate:.0f} B/s",
+        "latency": f"{1e6 * latency:.3f} us",
+    }
+    machine = {
+        "name": "the process group",
+        "groups": groups,
+        "links": {"between": link},
+    }
+    is_unequal = len(set(_relative(half_flops))) > 1
+    return Machine(json.dumps(machine), rate, is_unequal)
