@@ -14,6 +14,7 @@ import pytest
 import torch
 import tqdm
 from partita_torch import InputError, SeededLoader
+from partita_torch.options import TrainOptions
 from partita_torch.training.data_loaders import open_data
 from partita_torch.training.padding import Wishes
 from partita_torch.workers.fields import DatasetError
@@ -189,7 +190,8 @@ def test_only_what_is_padded_or_named_is_padded():
         return torch.cat([F.interpolate(x[None], size) for x in rows])
 
     def opened(training, evaluation=None, **named):
-        return open_data(training, evaluation, {}, Wishes(None, named or None, None))
+        wishes = Wishes(None, named or None, None)
+        return open_data(training, evaluation, TrainOptions({}), wishes)
 
     for loaders, is_irregular in (
         ([images(4, 6)], True),
@@ -220,7 +222,7 @@ def test_the_program_learns_of_a_short_last_batch():
 def test_padding_follows_the_collator():
     def padding_of(loader, *wishes):
         found = open_data(
-            loader, None, {}, Wishes(*[*wishes, None, None, None][:3])
+            loader, None, TrainOptions({}), Wishes(*[*wishes, None, None, None][:3])
         )
         return {path[-1]: each for path, each in found.padding.items()}
 

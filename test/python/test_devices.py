@@ -25,6 +25,7 @@ import torch
 from partita_torch import InputError, targets
 from partita_torch.devices import pickling
 from partita_torch.devices.host import on_host
+from partita_torch.options import TrainOptions
 from torch import nn
 from torch.nn import functional as F
 from torch.utils.data import DataLoader, TensorDataset
@@ -304,6 +305,7 @@ def having(*cards, **fields):
 def chosen_for(module, gpus=(89,), **options):
     """Returns the options, and the line, after a trace of the module."""
     cards = [["A card", x / 10, 16384, 16000] for x in gpus]
+    options = TrainOptions(options)
     with on_host({"module": module}) as placement, having(*cards):
         placement.find_gpus(options)
         x = torch.ones(2, 4, dtype=module.a.weight.dtype)
@@ -383,7 +385,7 @@ def test_a_script_on_the_cpu_leaves_an_exclusive_gpu_to_the_ranks(capsys):
         mock.patch.object(targets, "find_gpus", return_value=found),
         on_host({"module": Net()}) as placement,
     ):
-        placement.find_gpus({"target": "cuda"})
+        placement.find_gpus(TrainOptions({"target": "cuda"}))
         assert not torch.ones(1).pin_memory().cuda().is_cuda
     assert capsys.readouterr().out == "note: one note\n"
 

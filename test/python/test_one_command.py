@@ -30,6 +30,7 @@ from harness import (
     write_tokens,
 )
 from partita_torch import cli
+from partita_torch.options import TrainOptions
 from partita_torch.targets import attention_options, find_gpus, gpu_options
 from safetensors import safe_open
 
@@ -160,9 +161,9 @@ def test_the_gpus_that_are_there(cards, expected, monkeypatch):
     monkeypatch.setenv("LD_LIBRARY_PATH", "")
     monkeypatch.setenv("CARDS", "")
     stand_ins.install(*cards)
-    gpus = find_gpus({}, takes_all=True).capabilities
-    assert gpu_options({}, gpus) == expected
-    assert gpu_options({"target": "cpu"}, gpus) == {}
+    gpus = find_gpus(TrainOptions({}), takes_all=True).capabilities
+    assert gpu_options(TrainOptions({}), gpus) == expected
+    assert gpu_options(TrainOptions({"target": "cpu"}), gpus) == {}
 
 
 @pytest.mark.requires("cuda")

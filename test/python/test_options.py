@@ -2,6 +2,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Python takes its options from the driver, however they were given."""
 
+import dataclasses
 import os
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 import torch
 from partita_torch import InputError, driver, train
 from partita_torch.commands import train_request
+from partita_torch.options import TrainOptions, _Flag
 
 # Each has a keyword's value, its spelling in jobs/job.yaml, and the result.
 OPTIONS = {
@@ -75,6 +77,40 @@ def test_keywords_win():
     assert values(
         config=file, epochs=2, quiet=False, freeze="c", batch=None
     ) == {"epochs": 2, "freeze": ["c"], "batch": 4}
+
+
+def test_python_reads_only_flags_that_the_driver_has():
+    read = {k for k, x in vars(TrainOptions).items() if isinstance(x, _Flag)}
+    assert "batch" in read
+    assert read <= driver.resolve({}, evaluates=False).groups.keys()
+
+
+def test_derived_options_are_new_values_in_the_same_order():
+    given = TrainOptions({"steps": 0, "flip": True, "seed": 1})
+    derived = given.with_defaults(steps=5, batch=2).without("seed")
+    derived |= {"flip": False, "loss": "mse"}
+    assert given.flags == {"steps": 0, "flip": True, "seed": 1}
+    expected = {"steps": 0, "flip": False, "batch": 2, "loss": "mse"}
+    assert list(derived.flags.items()) == list(expected.items())
+    assert (derived.steps, derived.seed) == (0, None)
+    with pytest.raises(dataclasses.FrozenInstanceError):
+        given.steps = 1
+
+
+@pytest.mark.parametrize(
+    "keywords, mixes, may_mix",
+    [
+        (dict(), False, False),
+        (dict(sync="gossip:ring"), True, True),
+        (dict(sync="*=DiLoCo"), True, True),
+        (dict(sync="gossip_head=zero1"), False, False),
+        (dict(allow="diloco"), False, True),
+    ],
+)
+def test_only_a_method_makes_replicas(keywords, mixes, may_mix):
+    options = TrainOptions(values(ranks=2, **keywords))
+    assert options.mixes_replicas == mixes
+    assert options.may_mix_replicas == may_mix
 
 
 def test_groups_and_marks():
@@ -164,7 +200,8 @@ def test_the_command_has_its_own_keys_from_the_driver():
         chat_template_kwargs={"think": True, "top": 1.0, "name": "7"},
     )
     assert {key: getattr(request.own, key) for key in expected} == expected
-    assert request.given == dict(run_dir="jobs/out", epochs=2, cache_dir=odd)
+    given = dict(run_dir="jobs/out", epochs=2, cache_dir=odd)
+    assert request.given.flags == given
 
 
 @pytest.mark.full

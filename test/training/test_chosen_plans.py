@@ -9,6 +9,7 @@ import pytest
 import torch
 import torch.nn.functional as F
 from partita_torch import InputError
+from partita_torch.options import TrainOptions
 from partita_torch.training import ddp
 from torch import nn
 from train_harness import Model, expect_text, export, forms, run, write_data
@@ -140,6 +141,7 @@ def test_ddp_needs_a_batch_shard_for_each_process(monkeypatch):
     monkeypatch.setattr(ddp, "process_group", lambda: (0, 2))
 
     def chosen(**options):
+        options = TrainOptions(options)
         return ddp.batch_norm_options(nn.BatchNorm1d(3), options, False)
 
     assert chosen() == dict(batch_norm="local", ranks=2)

@@ -19,6 +19,7 @@ from typing import Any, NoReturn
 
 from . import driver
 from .errors import InputError
+from .options import TrainOptions
 
 _VARIABLE = "PARTITA_COPIES"
 # With this, `partita train` ignores the scheduler that has started its caller.
@@ -63,34 +64,34 @@ def refuse_hosts(rank: int, size: int) -> NoReturn:
     )
 
 
-def texts_of(options: Mapping[str, Any]) -> list[str]:
+def texts_of(flags: Mapping[str, Any]) -> list[str]:
     """Spells options as the texts that all copies must share."""
     return [
         f"--{key.replace('_', '-')}={each}"
-        for key, each in sorted(options.items())
+        for key, each in sorted(flags.items())
     ]
 
 
-def require_safe_network(options: Mapping[str, Any]) -> None:
+def require_safe_network(options: TrainOptions) -> None:
     """Raises before the export what `partita train` would raise after it."""
-    if not (options.get("hosts") or have_joined()):
+    if not (options.hosts or have_joined()):
         return
-    answer = driver.ask_for_network(options, ALONE | environment())
+    answer = driver.ask_for_network(options.flags, ALONE | environment())
     if answer["refusal"]:
         raise InputError(answer["refusal"])
 
 
-def _join_command(same: Sequence[str], options: Mapping[str, Any]) -> list[str]:
+def _join_command(same: Sequence[str], options: TrainOptions) -> list[str]:
     words = [f"--same={each}" for each in same]
-    if timeout := options.get("host_timeout"):
-        words.append(f"--host-timeout={timeout}")
-    if options.get("trust_network"):
+    if options.host_timeout:
+        words.append(f"--host-timeout={options.host_timeout}")
+    if options.trust_network:
         words.append("--trust-network")
     return [driver.find_partita(), "join", *words]
 
 
 def run_once(
-    words: Sequence[str], same: Sequence[str], options: Mapping[str, Any]
+    words: Sequence[str], same: Sequence[str], options: TrainOptions
 ) -> NoReturn:
     """Replaces this process, so that only copy 0 runs `partita-torch WORDS`."""
     command = [sys.executable, "-m", __package__, *words]
@@ -111,7 +112,7 @@ class Join:
     def __init__(
         self,
         same: Sequence[str],
-        options: Mapping[str, Any],
+        options: TrainOptions,
         variables: Mapping[str, str],
     ) -> None:
         self.process = subprocess.Popen(

@@ -8,19 +8,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from . import copies, driver
+from .options import TrainOptions
 
 _FIRST_WITH_BF16 = 80
-# With one of these, the user has chosen the ranks.
-_PLACEMENTS = (
-    "ranks",
-    "grid",
-    "layout",
-    "hosts",
-    "machine",
-    "plan",
-    "pipeline",
-    "servers",
-)
+_HALVES = "bf16", "fp16"
 
 # With this, `partita train` does not repeat the notes of `find_gpus`.
 FORESEEN = {"PARTITA_GPUS_FORESEEN": "1"}
@@ -44,7 +35,7 @@ class Gpus:
 
 
 def find_gpus(
-    given: Mapping[str, Any], takes_all: bool, holds_gpus: bool = False
+    given: TrainOptions, takes_all: bool, holds_gpus: bool = False
 ) -> Gpus:
     """Asks the command, so that no export is made for a run that it refuses.
 
@@ -53,11 +44,11 @@ def find_gpus(
         takes_all: Whether the run will have the ranks of `gpu_options`.
         holds_gpus: Whether this process has started CUDA.
     """
-    if given.get("target") == "cpu":
+    if given.target == "cpu":
         return Gpus()
     words = ["--all"] if takes_all and leaves_ranks_open(given) else []
     words += ["--held"] if holds_gpus else []
-    answer = driver.ask_for_gpus(words, given, copies.environment())
+    answer = driver.ask_for_gpus(words, given.flags, copies.environment())
     return Gpus(
         [each["compute_capability"] for each in answer["gpus"]],
         answer["refusal"],
@@ -67,12 +58,12 @@ def find_gpus(
     )
 
 
-def leaves_ranks_open(given: Mapping[str, Any]) -> bool:
+def leaves_ranks_open(given: TrainOptions) -> bool:
     # Among copies, the command counts the GPUs of all hosts.
-    return not given.keys() & _PLACEMENTS and not copies.have_joined()
+    return not given.chooses_ranks and not copies.have_joined()
 
 
-def gpu_options(given: Mapping[str, Any], gpus: list[int]) -> dict[str, Any]:
+def gpu_options(given: TrainOptions, gpus: list[int]) -> dict[str, Any]:
     """Returns the options that use all GPUs, in the best precision they share.
 
     Args:
@@ -81,19 +72,19 @@ def gpu_options(given: Mapping[str, Any], gpus: list[int]) -> dict[str, Any]:
             any, the target is the CPU.
     """
     chosen: dict[str, Any] = {"target": "cpu"}
-    if gpus and given.get("target") != "cpu":
+    if gpus and given.target != "cpu":
         chosen["target"] = "cuda"
         has_bf16 = min(gpus) >= _FIRST_WITH_BF16
         chosen["precision"] = "bf16" if has_bf16 else "fp16"
         if leaves_ranks_open(given):
             chosen["ranks"] = len(gpus)
-    return {key: each for key, each in chosen.items() if key not in given}
+    return given.left_open(chosen)
 
 
-def attention_options(options: Mapping[str, Any]) -> dict[str, Any]:
+def attention_options(flags: Mapping[str, Any]) -> dict[str, Any]:
     """Lets a run take fast attention, unless the user asks for determinism.
 
-    `options` are all others of the run. The command knows what fast attention
+    `flags` are all others of the run. The command knows what fast attention
     gains, and how a resumed run began.
     """
     # A script that has not imported PyTorch has asked it for nothing.
@@ -102,9 +93,8 @@ def attention_options(options: Mapping[str, Any]) -> dict[str, Any]:
         torch.are_deterministic_algorithms_enabled()
         or torch.backends.cudnn.deterministic
     )
-    is_possible = options.get("target") == "cuda" and options.get(
-        "precision"
-    ) in ("bf16", "fp16")
-    if "attention" in options or is_deterministic or not is_possible:
+    options = TrainOptions(flags)
+    is_possible = options.target == "cuda" and options.precision in _HALVES
+    if options.attention or is_deterministic or not is_possible:
         return {}
     return {"attention": "auto"}

@@ -16,6 +16,7 @@ import numpy as np
 from .. import copies, driver
 from ..errors import InputError, NotPackable
 from ..models import pretrained
+from ..options import TrainOptions
 from ..privacy import close_inputs, refuse_foreign_run
 from ..status import read_record
 from ..targets import FORESEEN, attention_options, find_gpus, gpu_options
@@ -30,16 +31,14 @@ _PACKED_LENGTH, _PADDED_LENGTH = 1024, 128
 # A chat gets so many tokens beside those of its images.
 _BESIDE_IMAGES = 256
 _BATCH = 8
-# These options of `partita train` need all samples in one shape, or in order.
-_FOR_ONE_SHAPE = ("drop_last", "entry", "eval_entry", "no_shuffle", "predict")
 
 
 def run(argv: Sequence[str]) -> NoReturn:
     request = train_request.parse(argv)
     rank, size = driver.find_copies()
-    if size > 1 and not request.given.get("hosts"):
+    if size > 1 and not request.given.hosts:
         same = copies.texts_of(
-            vars(request.own) | request.given | {"passed": ""}
+            {**vars(request.own), **request.given.flags, "passed": ""}
         )
         copies.run_once(["train", *argv], same, request.given)
     if rank:
@@ -50,34 +49,34 @@ def run(argv: Sequence[str]) -> NoReturn:
 
 def _train(request: TrainRequest) -> NoReturn:
     own, given = request.own, request.given
-    options = {"config": own.config} if own.config else {}
+    config = {"config": own.config} if own.config else {}
     try:
         held_out = (
             ["--eval-data=."] if own.eval_data or own.validation_split else []
         )
         # Options such as --beta1 are checked against the default optimizer.
-        usual = {} if "optimizer" in given else {"optimizer": "adamw"}
+        usual = given.left_open({"optimizer": "adamw"})
         gpus = find_gpus(given, takes_all=True)
         devices = gpu_options(given, gpus.capabilities)
         driver.check_words(
-            ["--data=.", *held_out, *request.words], options | usual | devices
+            ["--data=.", *held_out, *request.words], config | usual | devices
         )
     except InputError as error:
         request.parser.error(str(error))
     if gpus.refusal:
         raise InputError(gpus.refusal)
     copies.require_safe_network(given | devices)
-    for line in () if given.get("quiet") else gpus.describe():
+    for line in () if given.quiet else gpus.describe():
         print(line)
-    has_data = not (given.get("own_data") and given.get("hosts"))
+    has_data = not (given.own_data and given.hosts)
     for file in (*own.data, *(own.eval_data or ())):
         if has_data and not file.exists():
             raise InputError(
                 f"'{file}' does not exist; expected a file of samples or a folder"
             )
     name = re.sub(r"[^\w.-]", "_", Path(os.path.abspath(own.model)).name)
-    directory = Path(given.get("run_dir", f"{name}.run"))
-    if "run_dir" not in given:
+    directory = Path(given.run_dir or f"{name}.run")
+    if not given.run_dir:
         refuse_foreign_run(
             directory,
             f"give another --run-dir, or --run-dir '{directory}' if you trust "
@@ -85,9 +84,9 @@ def _train(request: TrainRequest) -> NoReturn:
         )
     close_inputs(directory)
     defaults = _complete(request, has_data)
-    checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
+    checkpoints = Path(given.checkpoint or directory / "checkpoints")
     indices = sorted(checkpoints.glob("step-*/index.json"))
-    resumed = indices[-1] if indices and not given.get("restart") else None
+    resumed = indices[-1] if indices and not given.restart else None
     usual_length = defaults.get("sequence_length")
     project = Project(
         own,
@@ -96,8 +95,7 @@ def _train(request: TrainRequest) -> NoReturn:
         resumes=bool(resumed),
         # Arrays that are prepared already have their length.
         chooses_length=bool(usual_length) and not is_prepared(own.eval_data or []),
-        takes_two_shapes=not _has_replicas(given)
-        and not any(map(given.get, _FOR_ONE_SHAPE)),
+        takes_two_shapes=not (given.mixes_replicas or given.needs_one_shape),
     )
     before = dict(vars(own))
 
@@ -125,7 +123,7 @@ def _train(request: TrainRequest) -> NoReturn:
         doublings = (own.sequence_length // usual_length).bit_length() - 1
         batch = max(1, _BATCH >> doublings)
     chosen = usual | _training_defaults(given, facts, batch, resumed) | devices
-    chosen |= attention_options({**chosen, **given})
+    chosen |= attention_options({**chosen, **given.flags})
     if own.no_dropout and project.has_preferences:
         defaults["no_dropout"] = True
     print("defaults ", _spell(defaults | chosen))
@@ -139,16 +137,16 @@ def _train(request: TrainRequest) -> NoReturn:
         # Of two shapes, the long one is rehearsed.
         if any(word.startswith("--entry=") for word in words):
             data /= name
-        _check_step(own, model, data, chosen | given)
+        _check_step(own, model, data, given.with_defaults(**chosen))
     driver.become_training(
         [*words, f"--run-dir={directory}", *request.words],
-        options | chosen,
+        config | chosen,
         copies.environment() | FORESEEN,
     )
 
 
 def _check_step(
-    own: argparse.Namespace, model: Path, data: Path, options: Mapping[str, Any]
+    own: argparse.Namespace, model: Path, data: Path, options: TrainOptions
 ) -> None:
     """Stops a new run whose graph is not that of the model."""
     import onnx
@@ -161,9 +159,9 @@ def _check_step(
     if own.rehearse is not False:
         from ..rehearsal.pretrained import rehearse_pretrained
 
-        loss, batch = options.get("loss", ""), int(options["batch"])
-        cache = options.get("cache_dir")
-        print(rehearse_pretrained(own, model, data, loss, batch, cache))
+        loss, batch = options.loss or "", options.batch
+        assert isinstance(loss, str) and batch is not None
+        print(rehearse_pretrained(own, model, data, loss, batch, options.cache_dir))
 
 
 def _complete(request: TrainRequest, has_data: bool) -> dict[str, Any]:
@@ -173,8 +171,8 @@ def _complete(request: TrainRequest, has_data: bool) -> dict[str, Any]:
     defaults: dict[str, Any] = {}
     task = own.task or pretrained.task_of(config)
     has_tower = task == "causal-lm" and hasattr(config, "vision_config")
-    own.preferences |= request.given.get("loss") == "dpo"
-    own.seed = int(request.given.get("seed", 0))
+    own.preferences |= request.given.loss == "dpo"
+    own.seed = request.given.seed or 0
     if is_prepared(own.data):
         own.pack_samples = bool(own.pack_samples) or any(
             own.data[0].rglob("sample_lengths.npy")
@@ -227,42 +225,36 @@ def _length_of_arrays(folder: Path) -> int:
     return int(shape[1]) if len(shape) == 2 else _PADDED_LENGTH
 
 
-def _has_replicas(given: Mapping[str, Any]) -> bool:
-    """True for gossip and DiLoCo, which have no gradient of the whole batch."""
-    methods = (x.rpartition("=")[2].lower() for x in given.get("sync", ()))
-    return any(each.startswith(("gossip", "diloco")) for each in methods)
-
-
 def _began_unclipped(index: Path) -> bool:
     settings = read_record(index).get("identity", {}).get("settings", {})
     return "--clip-norm" not in settings
 
 
 def _training_defaults(
-    given: Mapping[str, Any],
+    given: TrainOptions,
     facts: Mapping[str, Any],
     batch: int,
     resumed: Path | None,
 ) -> dict[str, Any]:
     """`resumed` is the index of the checkpoint that the run goes on from."""
-    is_dpo = given.get("loss", facts["loss"].get("loss")) == "dpo"
+    is_dpo = (given.loss or facts["loss"].get("loss")) == "dpo"
     chosen = {
-        "lr": RATES["dpo" if is_dpo else "sft"]["lora" in given],
+        "lr": RATES["dpo" if is_dpo else "sft"][bool(given.lora)],
         "clip_norm": 1,
         "batch": min(batch, facts.get("rows", batch)),
     }
-    if "loss" not in given:
+    if not given.loss:
         chosen |= facts["loss"]
     # Earlier releases did not clip under any --sync, and such a run goes on so.
-    is_unclipped = "sync" in given and resumed and _began_unclipped(resumed)
-    if _has_replicas(given) or is_unclipped:
+    is_unclipped = given.sync and resumed and _began_unclipped(resumed)
+    if given.mixes_replicas or is_unclipped:
         del chosen["clip_norm"]
-    return {key: each for key, each in chosen.items() if key not in given}
+    return given.left_open(chosen)
 
 
-def _spell(options: Mapping[str, Any]) -> str:
+def _spell(flags: Mapping[str, Any]) -> str:
     words = []
-    for key, value in options.items():
+    for key, value in flags.items():
         flag = ("--no-" if value is False else "--") + key.replace("_", "-")
         words += [flag] if isinstance(value, bool) else [flag, str(value)]
     return shlex.join(words)

@@ -12,6 +12,7 @@ from typing import Any
 
 from .. import driver
 from ..errors import InputError
+from ..options import TrainOptions
 from . import train_help
 from .flags import (
     add_data_flags,
@@ -42,7 +43,7 @@ class TrainRequest:
     # These words of the command line go to `partita train`.
     words: list[str]
     # This has the options of `partita train` from the words and the config file.
-    given: dict[str, Any]
+    given: TrainOptions
 
 
 class _Pass(argparse.Action):
@@ -207,17 +208,18 @@ def _read_config(
     flags: argparse.Namespace,
     words: list[str],
     own: Mapping[str, argparse.Action],
-) -> dict[str, Any]:
+) -> TrainOptions:
     """Sets the flags that only the file has; returns the driver's options."""
     # `partita train` reads the file more than once, which a pipe does not allow.
     if flags.config and not flags.config.is_file():
         raise InputError(f"--config: '{flags.config}' is no regular file")
     # The run itself must pass over these keys too.
     os.environ["PARTITA_CALLER_KEYS"] = ",".join([*own, *_COUNTERPARTS])
-    given, entries = driver.read_words(
+    values, entries = driver.read_words(
         words, {"config": flags.config} if flags.config else {}
     )
-    if isinstance(given.get("loss"), list):
+    given = TrainOptions(values)
+    if isinstance(given.loss, list):
         raise InputError(
             "--loss TENSOR=KIND and FILE.onnx are for partita train; write "
             "the model with partita-torch export first"

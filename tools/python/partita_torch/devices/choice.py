@@ -7,7 +7,6 @@ import sys
 import traceback
 import warnings
 from collections import Counter
-from collections.abc import Mapping
 from typing import Any
 
 import torch
@@ -15,6 +14,7 @@ import torch
 from .. import targets
 from ..errors import InputError
 from ..exporting.source_lines import is_ours
+from ..options import TrainOptions
 from .mixed_precision import active_autocast
 from .settings import allows_tf32
 
@@ -89,18 +89,17 @@ def refuse_float64(module: torch.nn.Module) -> None:
         )
 
 
-def find_gpus(habits: Habits, options: Mapping[str, Any]) -> targets.Gpus:
+def find_gpus(habits: Habits, options: TrainOptions) -> targets.Gpus:
     """Returns the GPUs of the run, which are none if that is for the CPU.
 
     Raises:
         InputError: `partita train` would refuse them.
     """
-    target = options.get("target")
-    if not habits.is_on_gpu and target != "cuda":
+    if not habits.is_on_gpu and options.target != "cuda":
         return targets.Gpus()
     holds_gpus = habits.is_on_gpu or torch.cuda.is_initialized()
     gpus = targets.find_gpus(options, habits.is_on_gpu, holds_gpus)
-    if not target and not (gpus.capabilities and gpus.can_build):
+    if not options.target and not (gpus.capabilities and gpus.can_build):
         warnings.warn(
             "the module is on a GPU, but trains on the CPU, because "
             f'{gpus.refusal or "Partita finds no GPU"}; pass target="cpu" if '
@@ -114,35 +113,36 @@ def find_gpus(habits: Habits, options: Mapping[str, Any]) -> targets.Gpus:
 
 
 def choose(
-    habits: Habits, options: Mapping[str, Any], gpus: list[int]
+    habits: Habits, options: TrainOptions, gpus: list[int]
 ) -> tuple[dict[str, Any], list[str]]:
     """Returns the options that `options` leave open, and the lines to print."""
-    if not habits.is_on_gpu or not (gpus or options.get("target") == "cuda"):
+    if not habits.is_on_gpu or not (gpus or options.target == "cuda"):
         return {}, _unfollowed(habits, options)
 
     chosen = targets.gpu_options(options, gpus) if gpus else {}
-    precision, reason = options.get("precision"), "given"
+    usual = TrainOptions(chosen)
+    precision, reason = options.precision, "given"
     if not precision:
         precision, reason = habits.precision()
         # These are the GPUs before Ampere.
-        if chosen.get("precision") == "fp16" and precision in ("bf16", "tf32"):
+        if usual.precision == "fp16" and precision in ("bf16", "tf32"):
             reason = f"the GPU lacks the {precision} of {reason}"
             precision = "fp16" if precision == "bf16" else "fp32"
-        chosen["precision"] = precision
-    count = f" on {chosen['ranks']} GPUs" if chosen.get("ranks", 1) > 1 else ""
+        chosen = chosen | {"precision": precision}
+    count = f" on {usual.ranks} GPUs" if (usual.ranks or 1) > 1 else ""
     return chosen, [f"device    cuda{count} in {precision}, as {reason}"]
 
 
-def _unfollowed(habits: Habits, options: Mapping[str, Any]) -> list[str]:
+def _unfollowed(habits: Habits, options: TrainOptions) -> list[str]:
     """Returns the line for a run whose precision is not taken from the script."""
-    line = f"device    {options.get('target', 'cpu')} in "
+    line = f"device    {options.target or 'cpu'} in "
     mixed = habits.mixed_precision()
-    if "precision" in options or not mixed:
-        line += options.get("precision", "fp32")
+    if options.precision or not mixed:
+        line += options.precision or "fp32"
         return [line] if habits.is_on_gpu else []
     name, source = mixed
     # CPUs have no fp16.
-    usable = name if options.get("target") == "cuda" else "bf16"
+    usable = name if options.target == "cuda" else "bf16"
     return [
         f"{line}fp32, although {source} has {name}; "
         f'pass precision="{usable}" for 16 bits'

@@ -10,6 +10,7 @@ from typing import Any
 import torch
 
 from .. import targets
+from ..options import TrainOptions
 from . import choice, mixed_precision, settings
 from .redirect import cuda_as_cpu, is_gpu
 from .transfer import Transfer
@@ -24,28 +25,26 @@ class Placement:
         self._settings = contextlib.ExitStack()
         self._gpus = targets.Gpus()
 
-    def find_gpus(self, options: Mapping[str, Any]) -> None:
+    def find_gpus(self, options: TrainOptions) -> None:
         """Refuses GPUs that the run cannot use. This comes before any export."""
         self._gpus = choice.find_gpus(self._habits, options)
-        for line in () if options.get("quiet") else self._gpus.describe():
+        for line in () if options.quiet else self._gpus.describe():
             print(line, flush=True)
         if self._gpus.is_exclusive:
             self._settings.close()
             self._enter_host()
 
-    def choose(
-        self, options: Mapping[str, Any]
-    ) -> tuple[dict[str, Any], list[str]]:
+    def choose(self, options: TrainOptions) -> tuple[dict[str, Any], list[str]]:
         """Returns further options for the run, and the lines to print.
 
         The step must have been traced in this block, which notes its autocast.
         """
         return choice.choose(self._habits, options, self._gpus.capabilities)
 
-    def follows_regions(self, options: Mapping[str, Any]) -> bool:
+    def follows_regions(self, options: TrainOptions) -> bool:
         """True if the step's own autocast regions say where a run has 16 bits."""
         habits = self._habits
-        is_chosen = habits.is_on_gpu and "precision" not in options
+        is_chosen = habits.is_on_gpu and not options.precision
         return is_chosen and habits.has_fp32_outside_regions()
 
     @contextlib.contextmanager

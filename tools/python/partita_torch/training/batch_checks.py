@@ -82,10 +82,10 @@ class _Losses:
                 self.tolerance = _IN_16_BITS
 
     def _with_labels(self, fields: Tensors) -> Tensors:
-        ignored = self._export.script.options.get("ignore_index")
+        ignored = self._export.script.options.ignore_index
         if ignored is not None:
             labels = fields.get("labels", next(iter(fields.values())))
-            labels = labels.where(labels != int(ignored), IGNORE_INDEX)
+            labels = labels.where(labels != ignored, IGNORE_INDEX)
             fields = fields | {"labels": labels}
         return fields | self._loss.labels(fields)
 
@@ -250,7 +250,7 @@ def check_joining(export: Export) -> bool:
             "for each sample, or give the whole Dataset and batch= if all its "
             "samples should meet in the loss"
         )
-    is_settled = {"batch_norm", "micro_batch"} & script.options.keys()
+    is_settled = script.options.batch_norm or script.options.micro_batch
     has_norms = count_used_norms(export.model.graph)
     if script.accumulated > 1 and has_norms and not is_settled:
         script.refuse(

@@ -14,6 +14,7 @@ from typing import Any
 from ..driver import Resolved
 from ..errors import InputError
 from ..lines import Routine
+from ..options import TrainOptions
 from ..status import Status
 from ..targets import attention_options
 from . import batch_checks, reader_checks
@@ -56,7 +57,7 @@ class Call:
         # This is true once the call goes on from what a callback has changed.
         self._continues = False
         # This is true once the run is known to be the one that the call means.
-        self._is_own_run = script.options.get("resume", "auto") != "auto"
+        self._is_own_run = bool(script.options.named_checkpoints)
         # The run had done so many steps when it last met an unseen shape.
         self._unseen_after = -1
 
@@ -66,7 +67,7 @@ class Call:
             reader_checks.check_indexing(script)
             export, chosen = self._export()
             run = self._identity_of(export).find_run()
-            resumed = None if script.options.get("restart") else run
+            resumed = None if script.options.restart else run
             # A run goes on as it began, unless the call says otherwise.
             is_bound = resumed and has_one_shape(resumed)
             if is_bound and not script.wishes.max_shapes and script.extent.take_one_shape():
@@ -85,10 +86,10 @@ class Call:
                 entries = add_entries(export, seed, self._steps_done(run))
                 with self._offering(export, run, entries) as launch:
                     inspection = Inspection(launch, preparation, state)
-                    options = chosen | self._options_of(export, run)
+                    options = chosen | self._options_of(export, run).flags
                     try:
                         has_ended = launch.start(
-                            options | entries.options, inspection.handlers()
+                            options | entries.flags, inspection.handlers()
                         )
                     except RunError:
                         if not self._is_unseen_shape(launch.status()):
@@ -103,14 +104,14 @@ class Call:
             reader_checks.remember_data(script)
             return launch.metrics()
 
-    def _export(self) -> tuple[Export, dict[str, Any]]:
+    def _export(self) -> tuple[Export, TrainOptions]:
         """Also returns the options that the script's devices have chosen."""
         script, preparation = self._script, self._preparation
         for line in (*script.data.notes, *script.extent.describe()):
             script.say(line)
         export = preparation.export(script.data)
         chosen, lines = script.placement.choose(script.options)
-        chosen |= attention_options(chosen | script.options)
+        chosen |= attention_options({**chosen, **script.options.flags})
         for line in (*export.describe(), *lines):
             script.say(line)
         try:
@@ -129,7 +130,7 @@ class Call:
             preparation.complete(export)
             parts = export.recipe.parts
             script.say(Routine(f"step      averages the sums of {parts} batches"))
-        return export, chosen
+        return export, TrainOptions(chosen)
 
     def _has_finished(self, run: Run | None) -> bool:
         """True if an earlier call with this module has taken the run to its end."""
@@ -141,7 +142,7 @@ class Call:
     ) -> CallbackState:
         name, options = self._notes.changes, self._script.options
         state = CallbackState(export, run, run.folder_of(name))
-        checkpoint = run.last_checkpoint(options.get("checkpoint"))
+        checkpoint = run.last_checkpoint(options.checkpoint)
         if checkpoint and name and name == run.notes.changes:
             index = ChangeLog(run.folder_of(name)).as_amended(index_of(checkpoint))
             state.restore(export, index, is_current)
@@ -149,8 +150,8 @@ class Call:
 
     def _steps_done(self, run: Run) -> int:
         options = self._script.options
-        checkpoint = run.last_checkpoint(options.get("checkpoint"))
-        is_new = options.get("restart") and not self._continues
+        checkpoint = run.last_checkpoint(options.checkpoint)
+        is_new = options.restart and not self._continues
         return index_of(checkpoint)["step"] if checkpoint and not is_new else 0
 
     def _is_unseen_shape(self, status: Status) -> bool:
@@ -173,8 +174,7 @@ class Call:
     def _prepare(self, export: Export, run: Run | None) -> Export:
         """Plans and rehearses a new run, or what is left of `run`."""
         script, objects = self._script, self._script.objects
-        options = script.options
-        checkpoint = run and run.last_checkpoint(options.get("checkpoint"))
+        checkpoint = run and run.last_checkpoint(script.options.checkpoint)
         resumed = run if checkpoint else None
         if objects:
             start = {"start": objects.fingerprint()}
@@ -209,10 +209,10 @@ class Call:
     def _resumes_another(self, run: Run | None) -> bool:
         """True if `resume` names other checkpoints than those of `run`."""
         options = self._script.options
-        if (named := options.get("resume", "auto")) == "auto":
+        if not (named := options.named_checkpoints):
             return False
-        own = run and run.checkpoint_folder(options.get("checkpoint"))
-        return not own or Path(named).resolve() != own.resolve()
+        own = run and run.checkpoint_folder(options.checkpoint)
+        return not own or named.resolve() != own.resolve()
 
     def _catch_up(self, export: Export, run: Run, checkpoint: Path) -> Export:
         """Repeats in a new process what the run's callbacks have changed."""
@@ -252,7 +252,7 @@ class Call:
         model = run.folder_of(before.model) / export.file.name
         is_known = self._continues or (
             export.weights == before.result
-            and not export.options.get("restart")
+            and not export.options.restart
         )
         keeps_export = (
             is_known
@@ -278,21 +278,19 @@ class Call:
             notes.write(folder)
             yield Launch(export, run, notes, folder, model)
 
-    def _options_of(self, export: Export, run: Run) -> dict[str, Any]:
-        options, dropped = dict(export.options), ["run_dir", "validation_split"]
+    def _options_of(self, export: Export, run: Run) -> TrainOptions:
+        options = export.options.without("run_dir", "validation_split")
         # The script's loop makes no further pass over its data, which may
         # have a state.
-        options.setdefault("try_first", "off")
+        options = options.with_defaults(try_first="off")
         # The command would warn that it cannot write the run's config.
         own = (run.directory / "config.yaml").resolve()
         if self._config and Path(self._config).resolve() == own:
-            options["config"] = own
-        folder = options.get("checkpoint")
+            options |= {"config": own}
         if self._continues:
-            dropped.append("restart")
-        names_none = options.get("resume", "auto") == "auto"
-        if self._is_own_run and (self._continues or names_none):
-            saved = run.last_checkpoint(folder)
-            options["resume"] = run.checkpoint_folder(folder) if saved else "auto"
-            options["if_finished"] = "note"
-        return {k: x for k, x in options.items() if k not in dropped}
+            options = options.without("restart")
+        if self._is_own_run and (self._continues or not options.named_checkpoints):
+            saved = run.last_checkpoint(options.checkpoint)
+            resume = run.checkpoint_folder(options.checkpoint) if saved else "auto"
+            options |= {"resume": str(resume), "if_finished": "note"}
+        return options

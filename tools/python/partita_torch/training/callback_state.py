@@ -245,7 +245,7 @@ class CallbackState:
         """
         files = self._moments("pkl")
         needed = set(sorted(files)[-4:])
-        folder = self._script.options.get("checkpoint")
+        folder = self._script.options.checkpoint
         for checkpoint in self._run.checkpoints(folder):
             # The run removes old checkpoints meanwhile.
             with contextlib.suppress(OSError):

@@ -72,15 +72,15 @@ class Callbacks:
     def see_state(self) -> bool:
         return bool(self.on_epoch_end or self.on_step_end)
 
-    def options(self, has_optimizer: bool) -> dict[str, Any]:
+    def flags(self, has_optimizer: bool) -> dict[str, Any]:
         wanted = {
             "metrics": self.compute_metrics,
             "epoch": self.on_epoch_end,
             "optimizer": self.see_state and has_optimizer,
         }
         words = ",".join(word for word, each in wanted.items() if each)
-        options = {"callback": words, "callback_every": self.every}
-        return {key: each for key, each in options.items() if each}
+        flags = {"callback": words, "callback_every": self.every}
+        return {key: each for key, each in flags.items() if each}
 
     def due(self, request: Mapping[str, Any]) -> dict[str, Callback]:
         """Returns the functions to call for a request, in their order."""

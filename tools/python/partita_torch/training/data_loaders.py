@@ -16,6 +16,7 @@ import torch
 from torch.utils.data import DataLoader, IterableDataset, default_collate
 
 from ..errors import InputError
+from ..options import TrainOptions
 from ..rehearsal.own_batches import chosen_rows, epochs_of, first_rows
 from ..workers.fields import DatasetError
 from ..workers.loader_rows import (
@@ -49,18 +50,18 @@ _SIGHT_IN_STREAMS = 256
 
 
 def open_data(
-    training: Any, evaluation: Any, options: dict[str, Any], wishes: Wishes
+    training: Any, evaluation: Any, options: TrainOptions, wishes: Wishes
 ) -> Datasets:
     data = {"data": training}
     if evaluation is not None:
         data["eval_data"] = evaluation
     if isinstance(training, IterableDataset):
-        data["data"] = training = DataLoader(training, options.get("batch", 1))
-    elif is_loader(training) and options.get("no_shuffle"):
+        data["data"] = training = DataLoader(training, options.batch or 1)
+    elif is_loader(training) and options.no_shuffle:
         raise InputError(
             "no_shuffle is for a Dataset; a DataLoader has its own order"
         )
-    share = float(options.get("validation_split", 0))
+    share = options.held_out_share
     if share and evaluation is not None:
         raise InputError("validation_split and eval_data exclude each other")
     if is_loader(training):

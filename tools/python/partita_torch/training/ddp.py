@@ -7,7 +7,7 @@ import copy
 import re
 import secrets
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
@@ -19,6 +19,7 @@ from torch.utils.data import DataLoader
 from ..errors import InputError
 from ..exporting.source_lines import at_caller
 from ..exporting.torch_internals import BatchNorm
+from ..options import TrainOptions
 from ..workers import replicas
 
 # Workers need no package of Partita.
@@ -126,32 +127,32 @@ def require_sampler(data: Any) -> None:
         )
 
 
-def _batch_shards(options: Mapping[str, Any]) -> int | None:
+def _batch_shards(options: TrainOptions) -> int | None:
     """Returns into how many shards the options divide the batch, if they tell."""
-    if options.keys() & {"plan", "split"} or options.get("search") == "on":
+    if options.plan or options.split or options.search == "on":
         return None
-    if "grid" in options:
+    if options.grid:
         # Without roles, a line shards the batch, and so do a plane's columns.
-        text = str(options["grid"])
-        found = re.fullmatch(r"(?:\d+x)?(\d+)(?::(model|domain|batch))?", text)
-        if not found or ("x" in text and found[2]):
+        text = str(options.grid)
+        found = re.fullmatch(r"(\d+x)?(\d+)(?::(model|domain|batch))?", text)
+        if not found or (found[1] and found[3]):
             return None
-        return 1 if found[2] in ("model", "domain") else int(found[1])
-    degrees = dict(re.findall(r"(\w+)=(\w+)", str(options.get("layout", ""))))
+        return 1 if found[3] in ("model", "domain") else int(found[2])
+    degrees = dict(re.findall(r"(\w+)=(\w+)", options.layout or ""))
     counts = {name: int(x) for name, x in degrees.items() if x.isdigit()}
     if "dp" in counts and degrees.get("fsdp") != "auto":
         return counts["dp"] * counts.get("fsdp", 1)
-    ranks, stages = str(options.get("ranks")), str(options.get("pipeline", 1))
-    if not ranks.isdigit() or options.keys() & {"stage", "pipeline_placement"}:
+    ranks, stages = options.ranks, str(options.pipeline)
+    if ranks is None or options.places_stages:
         return None
     others = counts.get("pp", int(stages) if stages.isdigit() else 1)
     others *= counts.get("tp", 1) * counts.get("cp", 1)
     # Stages of unequal width are left to the compiler.
-    return int(ranks) // others if others and int(ranks) % others == 0 else None
+    return ranks // others if others and ranks % others == 0 else None
 
 
 def batch_norm_options(
-    module: nn.Module, options: Mapping[str, Any], keep_modes: bool
+    module: nn.Module, options: TrainOptions, keep_modes: bool
 ) -> dict[str, Any]:
     """Under DDP, a plain batch norm sees only the samples of its process."""
     norms = [x for x in module.modules() if isinstance(x, BatchNorm)]
@@ -162,7 +163,7 @@ def batch_norm_options(
     active = [x for x in plain if x.training]
     for each, mode in modes:
         each.training = mode
-    if "batch_norm" in options or not active:
+    if options.batch_norm or not active:
         return {}
     if len(active) < len(norms):
         raise InputError(
@@ -171,10 +172,10 @@ def batch_norm_options(
             "all by SyncBatchNorm.convert_sync_batchnorm, or pass "
             'batch_norm="file" for the statistics of the whole batch'
         )
-    is_placed = options.keys() & {"ranks", "grid", "layout", "plan"}
+    is_placed = options.ranks or options.grid or options.layout or options.plan
     size = process_group()[1]
     ranks = {} if is_placed else {"ranks": size}
-    if (shards := _batch_shards({**options, **ranks})) not in (None, size):
+    if (shards := _batch_shards(options | ranks)) not in (None, size):
         raise InputError(
             f"under DDP, batch norms see the samples of each of {size} processes, "
             f"but the options divide the batch into {shards} shard(s); give "

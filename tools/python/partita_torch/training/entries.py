@@ -31,7 +31,7 @@ _IF_SHORT = ". That is an epoch's short last batch: drop_last=True leaves it out
 class Entries:
     # These files have to lie beside the model.
     files: list[Path] = dataclasses.field(default_factory=list)
-    options: dict[str, Any] = dataclasses.field(default_factory=dict)
+    flags: dict[str, Any] = dataclasses.field(default_factory=dict)
 
 
 def add_entries(export: Export, seed: int, first_step: int) -> Entries:
@@ -41,7 +41,7 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
         shapes = _shapes_of_loaders(export, tracer, seed, first_step)
         is_joined = export.script.extent.batch > export.data.batch
         if is_joined and export.script.wishes.max_shapes == 1:
-            entries.options["drop_last"] = True
+            entries.flags["drop_last"] = True
     else:
         shapes = _shapes_of_datasets(export, tracer, seed)
         shapes += _rests_of_datasets(export, tracer, has_eval_shape=bool(shapes))
@@ -71,7 +71,7 @@ def add_entries(export: Export, seed: int, first_step: int) -> Entries:
         words += ["optional"] * is_optional + ["rest"] * shape.is_rest
         words += ["train-only"] * (not shape.evaluates)
         flag = "entry" if shape.trains else "eval_entry"
-        entries.options.setdefault(flag, []).append(",".join(words + source))
+        entries.flags.setdefault(flag, []).append(",".join(words + source))
     if tracer.eval_fault and export.script.evaluates:
         export.script.refuse(tracer.eval_fault)
     entries.files = list(export.scratch.glob("shape-*"))
@@ -96,7 +96,7 @@ def _shapes_of_loaders(
         steps = range(first_step, script.extent.last_step())
         choice.add_training(seed, steps, keeps_rest)
     # Only max_shapes=1 asks for copies, or a run that has begun with them.
-    has_copies = not keeps_rest and "own_data" not in script.options
+    has_copies = not (keeps_rest or script.options.own_data)
     choice.facts["data"].setdefault("may_fill", has_copies)
     # The traces show whether the size of a prediction depends on the length.
     predicts = bool(script.callbacks.compute_metrics)
@@ -171,7 +171,7 @@ def _rests_of_datasets(
     from the first trace, which may have the batch size as a number.
     """
     data, paths, extent = export.data, export.recipe.paths, export.script.extent
-    if "own_data" in export.options:
+    if export.options.own_data:
         return []
     steps, rest = divmod(data.count_samples(), extent.batch)
     trains = rest and extent.keeps_rest and extent.last_step() > steps

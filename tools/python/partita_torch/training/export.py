@@ -54,26 +54,26 @@ class Export:
             recipe.eval_parts = script.eval_replicas
         if script.objects:
             recipe.optimized = script.objects.parameter_ids()
-        self.options = dict(script.options)
+        self.options = options = script.options
         name = re.sub(r"\W", "", type(script.module).__name__)
         self.file = scratch / f"{name}.onnx"
         result = self._trace()
         # If set, class numbers in place of the labels get the built-in loss.
         self._mixes_classes = False
         if step_export.has_soft_targets(recipe, result.model):
-            settings = {"label_smoothing", "class_axis"} & self.options.keys()
-            self._mixes_classes = not settings
-            recipe.loss = step_export.soft_cross_entropy(self.options)
-            self.options["loss"] = recipe.loss_flag
+            axis, smoothing = options.class_axis, options.label_smoothing
+            self._mixes_classes = axis is None and smoothing is None
+            recipe.loss = step_export.soft_cross_entropy(options)
+            self.options = options.without("class_axis", "label_smoothing")
+            self.options |= {"loss": recipe.loss_flag}
             result = self._trace()
         self.model, self.omissions = result.model, result.omissions
         self.eval_fault = result.eval_fault
         # Evaluation may take another trace, so `add_entries` judges eval mode.
         self._accepted = result.check(strict=script.is_strict, evaluates=False)
         self.trained = step_export.trained_parameters(recipe, self.model)
-        self._flat, self.options["array"] = data.for_workers(
-            recipe.paths, recipe.words
-        )
+        self._flat, arrays = data.for_workers(recipe.paths, recipe.words)
+        self.options |= {"array": arrays}
         self.graph = digest_of_graph(self.file, recipe.root)
         self.weights = digest_of_weights(recipe.root)
         # Unlike `graph`, this stays the same if only a constant changes.
@@ -209,7 +209,7 @@ class Export:
 
     def write_data(self) -> None:
         moments = {}
-        if self.script.is_strict and not self.options.get("own_data"):
+        if self.script.is_strict and not self.options.own_data:
             for key, each in self._flat.items():
                 # Only workers call that function, which may change the samples.
                 if worker_set_up(self.data.datasets[key]):

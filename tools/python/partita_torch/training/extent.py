@@ -3,24 +3,20 @@
 """Finds the batch of a call of train(), and how many steps it asks for."""
 
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from ..errors import InputError
 from ..lines import Routine
+from ..options import TrainOptions
 from .datasets import Datasets
 
 
 class Extent:
-    """Completes `options` with what the data say."""
-
     def __init__(
-        self, data: Datasets, options: dict[str, Any], accumulation: int
+        self, data: Datasets, options: TrainOptions, accumulation: int
     ) -> None:
         """A step joins `accumulation` batches of a DataLoader by default."""
-        self._data, self._options, self._length = data, options, data.length()
-        self.batch: int = options.setdefault(
-            "batch", data.batch * accumulation or 1
-        )
+        self._data, self._length = data, data.length()
+        self.batch = options.batch or data.batch * accumulation or 1
         if data.batch and (
             self.batch != data.batch if data.shared else self.batch % data.batch
         ):
@@ -34,16 +30,13 @@ class Extent:
                     else "; leave out batch=, or give a multiple"
                 )
             )
-        if data.workers:
-            options.setdefault("workers", data.workers)
-        self._steps: int | None = options.get("steps")
-        self._epochs: int | None = options.get("epochs")
+        self._steps, self._epochs = options.steps, options.epochs
         if self._steps is None and self._epochs is None:
             self._epochs = 1
         # This stays 0 where nothing happens by epochs, so that no stream is counted.
         self.per_epoch = 0
         # If this is set, the samples that fill no step make a smaller one.
-        self.keeps_rest = bool(data.batch) or not options.get("drop_last")
+        self.keeps_rest = bool(data.batch) or not options.drop_last
 
     def take_one_shape(self) -> bool:
         """Returns True if that changes the steps of an epoch."""
@@ -52,12 +45,7 @@ class Extent:
         return self.per_epoch != before
 
     def count_epoch(self, is_needed: bool = False) -> int:
-        options = self._options
-        is_implied = {"early_stopping", "best_metric"} & set(
-            options
-        ) or options.get("lr_schedule") == "plateau"
-        evaluates = options.get("eval_every", is_implied and "epoch") == "epoch"
-        if is_needed or evaluates or self._epochs is not None:
+        if is_needed or self._epochs is not None:
             self.per_epoch = self.per_epoch or self._steps_in(self._data)
         return self.per_epoch
 
@@ -96,7 +84,7 @@ class Extent:
         )
         return min(x for x in (self._steps, by_epochs) if x is not None)
 
-    def as_options(self) -> dict[str, int]:
+    def flags(self) -> dict[str, int]:
         """Without these, a resumed run would take its length from the checkpoint."""
         both = {"steps": self._steps, "epochs": self._epochs}
         return {key: each for key, each in both.items() if each is not None}

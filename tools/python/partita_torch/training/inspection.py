@@ -182,11 +182,11 @@ class Inspection:
 
 def _check_change(script: Script, change: Change, is_averaged: bool) -> None:
     objects, obstacle = script.objects, ""
-    if "lora" in script.options and (change.tensors or change.is_of_model):
+    if script.options.lora and (change.tensors or change.is_of_model):
         obstacle = "with lora=, a callback sees the adapters merged"
     elif is_averaged and (change.tensors or change.flags):
         obstacle = "with ema=, gossip or DiLoCo, a callback sees an average"
-    elif is_averaged and change.is_of_optimizer and "ema" not in script.options:
+    elif is_averaged and change.is_of_optimizer and script.options.ema is None:
         obstacle = "with gossip or DiLoCo, each replica has its own optimizer"
     elif (
         objects

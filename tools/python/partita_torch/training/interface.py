@@ -12,6 +12,7 @@ from .. import copies, driver
 from ..devices.choice import refuse_float64
 from ..devices.host import on_host
 from ..errors import InputError
+from ..options import TrainOptions
 from . import ddp, lightning, wrappers
 from .binding import Loss
 from .call import Call
@@ -132,27 +133,26 @@ def train(
     if isinstance(loss, str):
         keywords["loss"] = loss
     resolved = driver.resolve(keywords, eval_data is not None)
-    options = dict(resolved.values)
-    if "num_labels" in options:
+    asked = TrainOptions(resolved.values)
+    if asked.num_labels is not None:
         raise InputError(
             "num_labels is for ONNX files; give the module a new last layer"
         )
-    is_split = float(options.get("validation_split", 0)) > 0
-    evaluates = eval_data is not None or is_split
+    evaluates = eval_data is not None or asked.held_out_share > 0
     callbacks = Callbacks(
         compute_metrics, on_epoch_end, on_step_end, callback_every
     )
     callbacks.check(evaluates)
     if on_epoch_end and evaluates:
-        options.setdefault("eval_every", "epoch")
+        asked = asked.with_defaults(eval_every="epoch")
 
     # Later code sees only unwrapped objects on the CPU.
-    team = Team(resolved.copies, options)
+    team = Team(resolved.copies, asked)
     inner = wrappers.inner_module(module)
-    if inner is not module and has_run_as_wrapped(module, options):
+    if inner is not module and has_run_as_wrapped(module, asked):
         inner = module
     refuse_meta(inner)
-    if "precision" not in options:
+    if not asked.precision:
         refuse_float64(inner)
     given = [*as_list(optimizer), *as_list(scheduler), dataset]
     dataset, eval_data = map(wrappers.inner_data, (dataset, eval_data))
@@ -162,25 +162,27 @@ def train(
     is_lightning = (
         step is None
         and loss is None
-        and "loss" not in options
+        and not asked.loss
         and lightning.has_training_step(inner)
     )
-    chosen_loss = _choose_loss(loss, bool(step) or is_lightning, options)
+    loss_flag = _loss_flag(loss, bool(step) or is_lightning, asked)
+    asked |= {"loss": loss_flag}
+    chosen_loss = loss if callable(loss) else loss_flag
     code = {"module": module, "step": step, "loss": chosen_loss}
     replicas = ddp.replicas_of(dataset) if team.size > 1 else 1
     if team.has_group:
         ddp.require_sampler(dataset)
-        options |= ddp.batch_norm_options(inner, options, keep_modes)
+        asked |= ddp.batch_norm_options(inner, asked, keep_modes)
 
     def work() -> dict[str, Any]:
         nonlocal optimizers, schedulers
-        copies.require_safe_network(options)
-        placement.find_gpus(options)
+        copies.require_safe_network(asked)
+        placement.find_gpus(asked)
         loaders = [dataset, eval_data]
         if team.size > 1:
             loaders = [ddp.joined(each, team.size) for each in loaders]
         accumulation = wrappers.accumulation_of(given)
-        steps = None if "batch" in options else options.get("steps")
+        steps = asked.steps if asked.batch is None else None
         script = Script(
             inner,
             module,
@@ -194,11 +196,11 @@ def train(
                 pad_values,
                 steps and steps * accumulation,
                 max_shapes,
-                has_replicas=has_replicas(options),
+                has_replicas=asked.may_mix_replicas,
             ),
             keep_modes,
             placement,
-            options,
+            asked,
             accumulation,
             replicas=replicas,
             eval_replicas=ddp.replicas_of(eval_data) if team.size > 1 else 1,
@@ -211,16 +213,19 @@ def train(
                     inner, script.progress, **script.extent.as_trainer()
                 )
             )
-            is_chosen = (
-                optimizers or schedulers or {"optimizer", "lr"} & set(options)
-            )
+            is_named = asked.optimizer or asked.lr is not None
+            is_chosen = optimizers or schedulers or is_named
             if hasattr(inner, "configure_optimizers") and not is_chosen:
-                optimizers, schedulers = lightning.configure(inner, options)
+                optimizers, schedulers = lightning.configure(script)
         if optimizers or schedulers:
             script.objects = Optimization(inner, optimizers, schedulers)
-            script.objects.complete(options, resolved.groups, evaluates)
+            script.options = script.objects.complete(
+                script.options, resolved.groups, evaluates
+            )
         script.extent.count_epoch(
-            bool(on_epoch_end) or any(x.counts_epochs for x in schedulers)
+            bool(on_epoch_end)
+            or any(x.counts_epochs for x in schedulers)
+            or script.options.evaluates_each_epoch
         )
         return Call(script, keywords, resolved, rehearse).run()
 
@@ -232,31 +237,21 @@ def train(
         return team.run(work, Objects(code, [*optimizers, *steppers]), dataset)
 
 
-def has_replicas(options: Mapping[str, Any]) -> bool:
-    """True if gossip or DiLoCo is asked for."""
-    words = f"{options.get('sync')} {options.get('allow')}"
-    return "gossip" in words or "diloco" in words or "own_data" in options
-
-
-def _choose_loss(
-    given: Loss | None, has_step: bool, options: dict[str, Any]
-) -> Loss:
-    """Leaves the value of --loss in `options`. A function wins over a file."""
-    if has_step and (
-        given or options.get("loss", "output:loss") != "output:loss"
-    ):
+def _loss_flag(
+    given: Loss | None, has_step: bool, options: TrainOptions
+) -> str:
+    """Returns the value of --loss. A function wins over a config file."""
+    if has_step and (given or options.loss not in (None, "output:loss")):
         raise InputError(
             "step and loss exclude each other; the step has a loss"
         )
-    if has_step or callable(given):
-        options["loss"] = "output:loss"
-    if isinstance(given, list | dict) or isinstance(options.get("loss"), list):
+    flag = "output:loss" if has_step or callable(given) else options.loss
+    if isinstance(given, list | dict) or isinstance(flag, list):
         raise InputError(
             "terms and ONNX files as loss are for partita train; pass a "
             "function that returns the sum"
         )
-    name: str = options.setdefault("loss", "cross_entropy")
-    return given if callable(given) else name
+    return flag or "cross_entropy"
 
 
 def _schedulers(given: list[Any], intervals: list[str]) -> list[Scheduler]:

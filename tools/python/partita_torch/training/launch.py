@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from ..digests import digest_of_weights
+from ..options import TrainOptions
 from ..status import Status
 from .callbacks import Handler, Listener
 from .change_log import ChangeLog
@@ -38,7 +39,7 @@ class Launch:
         return ChangeLog(self.run.folder_of(self.notes.changes))
 
     def start(
-        self, options: Mapping[str, Any], handlers: Mapping[str, Handler]
+        self, options: TrainOptions, handlers: Mapping[str, Handler]
     ) -> bool:
         """Returns False if one of the `handlers` of its requests has paused it."""
         export, seed = self.export, self.notes.seed
@@ -47,8 +48,8 @@ class Launch:
             flag = key.replace("_", "-")
             words.append(f"--{flag}={self.folder / DATASETS}:{key}")
         listener = Listener(self.folder / "callbacks", handlers)
-        options = {**options, **self._own_options(listener)}
-        answer = listener.answer if "callback_dir" in options else None
+        options |= self._own_flags(listener)
+        answer = listener.answer if options.callback_dir else None
 
         try:
             has_ended = run_training(words, options, answer)
@@ -72,26 +73,26 @@ class Launch:
         # After a start that it has refused, a run has its earlier status again.
         if self.run.accepted() != self.folder:
             return Status()
-        return Status.read(self._output("status", "status.json"))
+        return Status.read(
+            self._output(self.export.options.status, "status.json")
+        )
 
-    def _output(self, option: str, default: str) -> Path:
-        given = self.export.options.get(option)
+    def _output(self, given: str | None, default: str) -> Path:
         return Path(given) if given else self.run.directory / default
 
-    def _own_options(self, listener: Listener) -> dict[str, Any]:
+    def _own_flags(self, listener: Listener) -> dict[str, Any]:
         script = self.export.script
-        options = script.callbacks.options(bool(script.objects))
-        if options:
-            options["callback_dir"] = listener.folder
+        flags = script.callbacks.flags(bool(script.objects))
+        if flags:
+            flags["callback_dir"] = str(listener.folder)
         if script.objects:
-            options |= script.objects.options(self.folder)
-            options |= script.extent.as_options()
+            flags |= script.objects.flags(self.folder) | script.extent.flags()
         if self.notes.changes and (pause := self.log.last_pause()):
-            options["amend"] = pause
-        return options
+            flags["amend"] = pause
+        return flags
 
     def last_checkpoint(self) -> Path | None:
-        return self.run.last_checkpoint(self.export.options.get("checkpoint"))
+        return self.run.last_checkpoint(self.export.options.checkpoint)
 
     def _take_result(self) -> None:
         objects, checkpoint = self.export.script.objects, self.last_checkpoint()
@@ -120,4 +121,6 @@ class Launch:
 
     @functools.cached_property
     def _metrics(self) -> MetricsFile:
-        return MetricsFile(self._output("metrics", "metrics.jsonl"))
+        return MetricsFile(
+            self._output(self.export.options.metrics, "metrics.jsonl")
+        )

@@ -180,11 +180,9 @@ def _validate(module: Any, batch: Any) -> dict[str, Any]:
     }
 
 
-def configure(
-    module: Any, options: dict[str, Any]
-) -> tuple[list[Any], list[Scheduler]]:
-    """Reads any result of configure_optimizers. A monitor goes to `options`."""
-    given = as_list(module.configure_optimizers())
+def configure(script: Script) -> tuple[list[Any], list[Scheduler]]:
+    """Reads any result of configure_optimizers. A monitor becomes an option."""
+    given = as_list(script.module.configure_optimizers())
     if given and isinstance(given[0], list | tuple):
         optimizers, entries = list(given[0]), as_list([*given, None][1])
     else:
@@ -204,12 +202,14 @@ def configure(
         timing = entry.get("interval", "epoch"), entry.get("frequency", 1)
         schedulers.append(Scheduler(entry["scheduler"], *timing))
         if schedulers[-1].is_plateau:
-            if timing != ("epoch", 1) and "eval_every" not in options:
+            if timing != ("epoch", 1) and script.options.eval_every is None:
                 raise InputError(
                     "ReduceLROnPlateau acts after each evaluation; give its frequency as eval_every="
                 )
             monitor = _metric_name(entry.get("monitor", "loss"))
-            options.setdefault("plateau_metric", monitor)
+            script.options = script.options.with_defaults(
+                plateau_metric=monitor
+            )
     return optimizers, schedulers
 
 

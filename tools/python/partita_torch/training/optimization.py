@@ -16,6 +16,7 @@ from ..digests import digest_of
 from ..errors import InputError
 from ..exporting.snapshot import Snapshot, paths_in
 from ..lines import Routine
+from ..options import TrainOptions
 from ..rehearsal.outcome import Tensors
 from . import plateau
 from .optimizers import Group, check, count_updates, groups_of, is_state
@@ -79,25 +80,25 @@ class Optimization:
         return {id(each) for group in groups for each in group["params"]}
 
     def complete(
-        self, options: dict[str, Any], kinds: Mapping[str, str], evaluates: bool
-    ) -> None:
-        """Adds the options that do not depend on the run.
+        self, options: TrainOptions, kinds: Mapping[str, str], evaluates: bool
+    ) -> TrainOptions:
+        """Returns `options` with those of the objects that suit any run.
 
         `kinds` has the group of each option. The objects say all that the options
         of two groups would.
         """
         replaced = ["optimizer", *["schedule"] * bool(self.schedulers)]
-        for key in options:
+        for key in options.flags:
             if kinds.get(key) in replaced:
                 raise InputError(
                     f"{key}= and the optimizer or scheduler object exclude each other"
                 )
-        if "unfreeze" in options:
+        if options.unfreeze:
             raise InputError(
                 "unfreeze= trains parameters that the optimizer lacks; call "
                 "requires_grad_() on them, and give them to the optimizer"
             )
-        if "lora" in options:
+        if options.lora:
             raise InputError(
                 "lora= adds parameters that the optimizer lacks; add the adapters "
                 "to the module first, or give the optimizer by its name"
@@ -107,9 +108,10 @@ class Optimization:
                 "ReduceLROnPlateau follows an evaluation; give eval_data"
             )
         if self.plateaus:
-            options |= plateau.options_of(self.plateaus, options)
-            self._eval_every = options.get("eval_every", "epoch")
-            self._plateau_metric = options["plateau_metric"]
+            options |= plateau.flags_of(self.plateaus, options)
+            self._eval_every = options.eval_every or "epoch"
+            self._plateau_metric = str(options.plateau_metric)
+        return options
 
     def fingerprint(self) -> list[str]:
         """Returns digests of how far the objects have come, and of their settings."""
@@ -306,10 +308,10 @@ class Optimization:
         if state or notes:
             safetensors.torch.save_file(state, folder / STATE, notes)
 
-    def options(self, folder: Path) -> dict[str, Any]:
+    def flags(self, folder: Path) -> dict[str, Any]:
         """`folder` has what `write` has written."""
         columns = self.table.columns()
-        options = {
+        flags = {
             "optimizer": self.groups[0].flags["optimizer"],
             "group": [
                 x.rule(name, columns)
@@ -319,8 +321,8 @@ class Optimization:
             "schedule_table": (folder / TABLE).absolute(),
         }
         if (folder / STATE).exists():
-            options["optimizer_state"] = (folder / STATE).absolute()
-        return options
+            flags["optimizer_state"] = (folder / STATE).absolute()
+        return flags
 
     def take_state(self, folder: Path, updates: int) -> list[str]:
         """`folder` has the state after so many updates of the run.

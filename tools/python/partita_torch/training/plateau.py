@@ -7,16 +7,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from ..errors import InputError
+from ..options import TrainOptions
 
 _LEAST_CHANGE = 1e-8
 
 
-def options_of(plateaus: list[Any], given: dict[str, Any]) -> dict[str, Any]:
+def flags_of(plateaus: list[Any], given: TrainOptions) -> dict[str, Any]:
     first = plateaus[0]
-    metric = given.get("plateau_metric")
-    if first.mode == "max" and not (
-        metric := metric or given.get("best_metric")
-    ):
+    metric = given.plateau_metric
+    if first.mode == "max" and not (metric := metric or given.best_metric):
         raise InputError(
             "ReduceLROnPlateau(mode='max') needs its metric, as in plateau_metric='accuracy'"
         )

@@ -26,7 +26,7 @@ class Preparation:
 
     def export(self, data: Datasets) -> Export:
         # Files move from here to the run directory, so both are on one file system.
-        folder = Path(self.script.options.get("run_dir", "."))
+        folder = Path(self.script.options.run_dir or ".")
         scratch = self.cleanup.enter_context(scratch_in(folder))
         self.cleanup.enter_context(removing(scratch / DATASETS))
         return Export(self.script, data, scratch)

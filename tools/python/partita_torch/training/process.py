@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import IO, Any
 
 from .. import copies, driver
+from ..options import TrainOptions
 from ..targets import FORESEEN
 from ..workers.guard import STOP_SIGNALS
 
@@ -90,12 +91,12 @@ def _environment() -> dict[str, str]:
 
 
 def start_training(
-    words: list[Any], options: Mapping[str, Any], variables: Mapping[str, str]
+    words: list[Any], options: TrainOptions, variables: Mapping[str, str]
 ) -> subprocess.Popen[str]:
     """The caller reads the output of the process."""
     # Only this process gets a terminal's Ctrl-C, so that it counts once.
     process = subprocess.Popen(
-        driver.command_line(["train", *words], options),
+        driver.command_line(["train", *words], options.flags),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -106,14 +107,14 @@ def start_training(
         preexec_fn=copies.stopping_with_parent(),
     )
     assert process.stdin
-    process.stdin.write(driver.config_text(options))
+    process.stdin.write(driver.config_text(options.flags))
     process.stdin.close()
     return process
 
 
 def run_training(
     words: list[Any],
-    options: Mapping[str, Any],
+    options: TrainOptions,
     meanwhile: Callable[[], None] | None = None,
 ) -> bool:
     """Shows the output of the run. Returns False if a callback has paused it.

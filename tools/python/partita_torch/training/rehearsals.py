@@ -63,7 +63,7 @@ def own_loop(export: Export, has_objects: bool = False) -> Loop:
     if not has_objects:
         return Loop(recipe.root, outputs, traced_step(export).begin)
     updates = updates_of(script)
-    updates.clip_norm = float(script.options.get("clip_norm", 0))
+    updates.clip_norm = float(script.options.clip_norm or 0)
     begin: Any = tuple if script.keep_modes else script.wrapped.train
     return Loop(recipe.root, outputs, begin, updates)
 
@@ -99,10 +99,10 @@ class _OfScript(Rehearsal):
         if not self.objects:
             return program.run(batches, rate)
         script = self.export.script
-        options = self.objects.options(self.export.scratch)
-        if "clip_norm" in script.options:
-            options["clip_norm"] = script.options["clip_norm"]
-        found = program.run(batches, rate, options)
+        flags = self.objects.flags(self.export.scratch)
+        if script.options.clip_norm is not None:
+            flags["clip_norm"] = script.options.clip_norm
+        found = program.run(batches, rate, flags)
         updates = updates_of(script)
         parameters = dict(self.export.recipe.root.named_parameters())
         with updates.on_copies(lambda _, x: widened(x)):
@@ -136,9 +136,9 @@ def rehearse_step(export: Export, objects: Optimization | None) -> str:
         list(export.trained),
         export.omissions,
         data.padding,
-        objects and objects.options(export.scratch)["group"],
-        script.options.get("clip_norm"),
+        objects and objects.flags(export.scratch)["group"],
+        script.options.clip_norm,
     )
     code = digest_of_code(recipe.root)
-    cache = script.options.get("cache_dir")
+    cache = script.options.cache_dir
     return rehearsal.run(Pass(cache, export.graph, code, repr(facts)))

@@ -4,7 +4,6 @@
 
 import fnmatch
 import json
-from typing import Any
 
 import torch
 from torch import nn
@@ -13,26 +12,20 @@ from ..errors import InputError
 from .export import Export
 
 
-def _rules(options: dict[str, Any], key: str) -> list[str]:
-    given = options.get(key, [])
-    return [given] if isinstance(given, str) else list(given)
-
-
 def _matches(pattern: str, name: str) -> bool:
     """A pattern stands for a parameter or a module, as in `partita train`."""
     parts = pattern.strip("/").replace("/", ".").replace("[", "[[]")
     return fnmatch.fnmatchcase(f".{name}.", f"*.{parts}.*")
 
 
-def _takes_steps(options: dict[str, Any]) -> bool:
-    return all(float(options.get(key, 1)) for key in ("epochs", "steps"))
+def _adapted(export: Export) -> list[str]:
+    return [rule.partition("=")[0] for rule in export.options.lora or ()]
 
 
 def _changed_parameters(export: Export) -> dict[str, torch.Tensor]:
-    options = export.options
-    adapted = [rule.partition("=")[0] for rule in _rules(options, "lora")]
-    frozen = ["*"] if adapted else _rules(options, "freeze")
-    added = adapted + _rules(options, "unfreeze")
+    adapted = _adapted(export)
+    frozen = ["*"] if adapted else export.options.freeze or ()
+    added = [*adapted, *(export.options.unfreeze or ())]
     every = export.recipe.root.named_parameters(remove_duplicate=False)
     return {
         name: each
@@ -49,7 +42,7 @@ def _changed_parameters(export: Export) -> dict[str, torch.Tensor]:
 def check_types(export: Export) -> None:
     """Rounding to 16 bits can undo most of a run, whose steps are smaller."""
     options = export.options
-    if options.get("state_type") == "bf16" or not _takes_steps(options):
+    if options.state_type == "bf16" or 0 in (options.epochs, options.steps):
         return
     for name, each in _changed_parameters(export).items():
         if each.dtype in (torch.float16, torch.bfloat16):
@@ -65,7 +58,7 @@ def check_types(export: Export) -> None:
 def check_tied_heads(export: Export) -> None:
     """An adapter on a head alone gives it other values than its table."""
     root = export.recipe.root
-    patterns = [x.partition("=")[0] for x in _rules(export.options, "lora")]
+    patterns = _adapted(export)
 
     def is_table(name: str) -> bool:
         return isinstance(

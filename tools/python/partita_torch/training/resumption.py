@@ -13,6 +13,7 @@ from typing import Any
 from ..digests import digest_of_weights
 from ..driver import Resolved
 from ..errors import InputError
+from ..options import TrainOptions
 from ..privacy import close_inputs, refuse_foreign_run
 from ..rehearsal.passes import digest_of_code
 from .change_log import ChangeLog
@@ -24,10 +25,10 @@ from .runs import Run, index_of
 _SEEDS: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 
 
-def has_run_as_wrapped(module: Any, options: Mapping[str, Any]) -> bool:
+def has_run_as_wrapped(module: Any, options: TrainOptions) -> bool:
     """True if a run has exported the wrapper, whose tensors have other names."""
     name = type(module).__name__
-    given = options.get("run_dir")
+    given = options.run_dir
     return any(
         os.path.exists(run.folder_of(run.notes.model) / f"{name}.onnx")
         and (given or not run.is_finished())
@@ -55,16 +56,16 @@ class Identity:
 
     def find_run(self) -> Run | None:
         """Returns the run that the call names, or an unfinished one of it."""
-        export = self.export
-        if "run_dir" in export.options:
-            runs = [Run(Path(export.options["run_dir"]))]
+        export, named = self.export, self.export.options.run_dir
+        if named:
+            runs = [Run(Path(named))]
         else:
             runs = list(filter(self._has_begun, Run.own_of(export.file.stem)))
             runs = runs or list(
                 filter(self._has_begun, Run.all_of(export.file.stem))
             )
         for run in runs:
-            if "run_dir" not in export.options:
+            if not named:
                 refuse_foreign_run(
                     run.directory,
                     f"pass run_dir='{run.directory}' if you trust that account, "
@@ -72,7 +73,7 @@ class Identity:
                 )
             close_inputs(run.directory)
             run.wait_until_idle()
-            if "run_dir" in export.options or not run.is_finished():
+            if named or not run.is_finished():
                 self._refuse_other_weights(run)
                 return run
         for run in Run.own_of(export.file.stem):
@@ -105,13 +106,12 @@ class Identity:
     def _refuse_other_weights(self, run: Run) -> None:
         """The program does this, unless a callback has changed the weights."""
         options = self.export.options
-        folder = options.get("checkpoint")
-        checkpoint = run.last_checkpoint(folder)
+        checkpoint = run.last_checkpoint(options.checkpoint)
         if (
             not (checkpoint and run.notes.changes)
-            or options.get("restart")
-            or "weights" in options
-            or options.get("resume", "auto") != "auto"
+            or options.restart
+            or options.weights
+            or options.named_checkpoints
             or index_of(checkpoint).get("identity", {}).get("model_weights")
             or run.notes.knows(self.export.weights)
         ):
@@ -120,15 +120,15 @@ class Identity:
             f"the module's weights are neither as the run '{run.directory}' began "
             "nor as it ended; start anew with restart=True or another run_dir, or "
             "continue that run on purpose with "
-            f"resume='{run.checkpoint_folder(folder)}'"
+            f"resume='{run.checkpoint_folder(options.checkpoint)}'"
         )
 
     def choose_seed(self, run: Run) -> int:
         """A module that is trained again gets another order and other draws."""
         export = self.export
-        if "seed" in export.options:
-            return int(export.options["seed"])
-        if run.notes.call and not export.options.get("restart"):
+        if export.options.seed is not None:
+            return export.options.seed
+        if run.notes.call and not export.options.restart:
             return run.notes.seed
         earlier = [x.notes for x in (run, *Run.own_of(export.file.stem))]
         seeds = [x.seed for x in earlier if x.result == export.weights]
@@ -150,7 +150,7 @@ class Identity:
     @functools.cached_property
     def _facts(self) -> CallFacts:
         export = self.export
-        options, given = export.options, self.resolved.values
+        options, given = export.options.flags, self.resolved.values
         added = {k: x for k, x in options.items() if given.get(k) != x}
         keywords = {**self.keywords, **added}
         for key in given.keys() - options.keys():

@@ -11,6 +11,7 @@ from torch import nn
 from ..devices.host import Placement
 from ..errors import InputError
 from ..lines import Routine
+from ..options import TrainOptions
 from .binding import Loss
 from .callbacks import Callbacks
 from .data_loaders import open_data
@@ -35,7 +36,7 @@ class Script:
     keep_modes: bool
     placement: Placement
     # These are options of `partita train`, whether from keywords or from a file.
-    options: dict[str, Any]
+    options: TrainOptions
     accumulation: int
     objects: Optimization | None = None
     # A batch has the samples of so many processes of a script for DDP.
@@ -46,18 +47,21 @@ class Script:
     sums_samples: bool = False
 
     def __post_init__(self) -> None:
-        self._has_batch = "batch" in self.options
+        self._has_batch = self.options.batch is not None
         self._measure_data()
         self.progress = Progress(lambda: self.extent.count_epoch(True))
 
     def _measure_data(self) -> None:
         self.data = self._open_data()
         self.extent = Extent(self.data, self.options, self.accumulation)
+        self.options = self.options.with_defaults(batch=self.extent.batch)
+        if workers := self.data.workers:
+            self.options = self.options.with_defaults(workers=workers)
         if not self.data.batch:
             return
-        if self.wishes.max_shapes == 1 or "own_data" in self.options:
+        if self.wishes.max_shapes == 1 or self.options.own_data:
             self.extent.take_one_shape()
-        elif self.options.get("drop_last"):
+        elif self.options.drop_last:
             raise InputError(
                 "a DataLoader makes its own batches; give drop_last=True to it, "
                 "not to train()"
@@ -68,13 +72,13 @@ class Script:
         self.wishes.against_padding = reason
         has_epochs = bool(self.extent.per_epoch)
         if not self._has_batch:
-            del self.options["batch"]
+            self.options = self.options.without("batch")
         self._measure_data()
         self.extent.count_epoch(has_epochs)
 
     @property
     def is_strict(self) -> bool:
-        return bool(self.options.get("strict", True))
+        return self.options.is_strict
 
     def refuse(self, fault: str) -> None:
         """Stops the call for a fault of its result, unless strict=False is given."""
@@ -85,10 +89,8 @@ class Script:
     @property
     def evaluates(self) -> bool:
         """A run without held-out data may be told to evaluate its training data."""
-        asking = {"best_metric", "early_stopping", "eval_every", "keep_best"}
-        return "eval_data" in self.data.datasets or bool(
-            asking & self.options.keys()
-        )
+        has_data = "eval_data" in self.data.datasets
+        return has_data or self.options.asks_for_evaluation
 
     @property
     def accumulated(self) -> int:
@@ -113,5 +115,5 @@ class Script:
         )
 
     def say(self, line: str) -> None:
-        if not (isinstance(line, Routine) and self.options.get("quiet")):
+        if not (isinstance(line, Routine) and self.options.quiet):
             print(line, flush=True)

@@ -26,6 +26,7 @@ from ..exporting.pipeline.tracer import (
 from ..exporting.pipeline.translation import Translation, translate
 from ..exporting.placeholders import require_weights
 from ..lines import Routine
+from ..options import TrainOptions
 from .batches import as_tensor
 from .step import Recipe
 
@@ -146,10 +147,10 @@ def has_soft_targets(recipe: Recipe, model: ir.Model) -> bool:
     return is_float and labels.shape == tuple(shape[1:]) and shape[1:2] != (1,)
 
 
-def soft_cross_entropy(options: dict[str, Any]) -> Any:
-    """Returns that loss as a function, and takes its settings from `options`."""
-    axis = int(options.pop("class_axis", 1))
-    smoothing = float(options.pop("label_smoothing", 0))
+def soft_cross_entropy(options: TrainOptions) -> Any:
+    """Returns that loss as a function, with the settings of `options`."""
+    axis = 1 if options.class_axis is None else options.class_axis
+    smoothing = float(options.label_smoothing or 0)
 
     def loss(output: Any, target: torch.Tensor) -> Any:
         logits = next(iter(select_outputs(output).values())).movedim(axis, 1)

@@ -6,7 +6,7 @@ import contextlib
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from torch.utils.data import DataLoader
@@ -14,6 +14,7 @@ from torch.utils.data import DataLoader
 from .. import copies
 from ..digests import digest_of
 from ..errors import InputError, summary
+from ..options import TrainOptions
 from ..workers import fields
 from ..workers.guard import STOP_SIGNALS
 from ..workers.loaders import SeededLoader
@@ -30,17 +31,15 @@ _SAME_DATA = "data that begin with"
 class Team:
     """Is the copies of a script, which may be this one alone."""
 
-    def __init__(
-        self, started: tuple[int, int], options: Mapping[str, Any]
-    ) -> None:
+    def __init__(self, started: tuple[int, int], options: TrainOptions) -> None:
         """`started` has the rank and the count that the scheduler has set."""
         group = ddp.process_group()
         self.has_group = group[1] > 1
         self.rank, self.size = group if self.has_group else started
-        self._options = dict(options)
-        if "hosts" in options and (self.rank or self.has_group):
+        self._options = options
+        if options.hosts and (self.rank or self.has_group):
             copies.refuse_hosts(self.rank, self.size)
-        if "hosts" in options:
+        if options.hosts:
             self.size = 1
         is_spawned = self.has_group and (
             group != started or "MASTER_ADDR" not in os.environ
@@ -54,9 +53,12 @@ class Team:
         if self.size == 1:
             with copies.working():
                 return work()
-        same = [*copies.texts_of(self._options), *_describe(objects, data)]
+        same = [
+            *copies.texts_of(self._options.flags),
+            *_describe(objects, data),
+        ]
         # Copies that have samples of their own would train on those of copy 0.
-        if self._options.get("strict", True):
+        if self._options.is_strict:
             same.append(f"{_SAME_DATA} #{_digest_of_start(data)[:8]}")
         with Inbox.create() as inbox:
             join = copies.Join(

@@ -152,7 +152,7 @@ def _compare(export: Export, objects: Optimization, folder: Path) -> str:
         flags = ["--loss=output:total", "--find-weights=by-storage"]
         program = Program(_model(start), flags, folder)
         try:
-            trained = program.train(batches, [], some.options(folder))
+            trained = program.train(batches, [], some.flags(folder))
         except NotFiniteError as failure:
             raise SkippedError(str(failure)) from None
         some.take_state(program.checkpoint(), len(batches))
@@ -207,9 +207,9 @@ def _compare(export: Export, objects: Optimization, folder: Path) -> str:
 
 def rehearse_updates(export: Export, objects: Optimization) -> str:
     """Returns a line for the user. `objects` have written their files."""
-    rules = objects.options(export.scratch)["group"]
+    rules = objects.flags(export.scratch)["group"]
     table = digest_of([(export.scratch / TABLE).read_bytes()])
-    earlier = Pass(export.script.options.get("cache_dir"), table, *rules)
+    earlier = Pass(export.script.options.cache_dir, table, *rules)
     return rehearse(
         lambda folder: _compare(export, objects, folder),
         export.scratch,
