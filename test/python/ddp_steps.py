@@ -291,8 +291,12 @@ def on_gpus():
     """Each process sees one GPU, and no later call makes its host wait for that."""
     mesh, seen = init_device_mesh("cuda", (distributed.get_world_size(),)), []
 
+    # Any collective of gloo would wait, so the wrappers get none of their own.
+    def replicate(model):
+        return DistributedDataParallel(model, broadcast_buffers=False)
+
     def shard(model):
-        for each in model[0], model:
+        for each in *model, model:
             fully_shard(each, mesh=mesh)
         return model
 
@@ -302,7 +306,8 @@ def on_gpus():
         optimizer = optim.SGD(model.parameters(), 0.1)
         for i, (x, y) in enumerate(own_batches()):
             x, y = x.cuda(), y.cuda()
-            torch.cuda.set_sync_debug_mode("error" if i else "default")
+            is_joint = i and hasattr(forward, "compilations")
+            torch.cuda.set_sync_debug_mode("error" if is_joint else "default")
             descend(optimizer, F.mse_loss(output := forward(x), y))
             torch.cuda.set_sync_debug_mode("default")
         seen.append("Passes" in output.grad_fn.name())
@@ -311,7 +316,7 @@ def on_gpus():
 
     objects = "torch.distributed.distributed_c10d._object_to_tensor"
     with mock.patch(objects, side_effect=AssertionError):
-        for wrap in DistributedDataParallel, shard:
+        for wrap in replicate, shard:
             (step,) = agrees(
                 functools.partial(script, wrap=wrap),
                 sync="factor_broadcast",

@@ -6,8 +6,8 @@ Only `forward` and its gradient are compiled. They run in the script's process
 and on its tensors, so the loss, the optimizer and the loop stay PyTorch's.
 
 - interception.py decides which calls of modules reach a `Compiler`.
-- compiler.py finds the *variant* for a call: `forward` as it was traced for one
-  combination of shapes, modes and Python values (variant.py).
+- compiler.py runs a call, and finder.py finds its *variant*: `forward` as it was
+  traced for one combination of shapes, modes and Python values (variant.py).
 - recorder.py traces a new variant into ONNX, and rehearsal.py compares it with
   eager PyTorch. Both call `forward` in a *dry run*, which changes nothing
   (dry_run.py).

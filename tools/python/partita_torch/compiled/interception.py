@@ -28,8 +28,9 @@ from ..exporting.torch_internals import (
     dispatch_modes,
     has_function_transforms,
 )
-from .compiler import TRACING, Compiler
+from .compiler import Compiler
 from .context import CONTEXT
+from .finder import TRACING
 from .reach import HOOKS
 from .structure import has_products
 

@@ -2,7 +2,8 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Defines `Variant`: a module as traced for one kind of call."""
 
-from collections.abc import Callable, Hashable
+import weakref
+from collections.abc import Callable, Hashable, MutableMapping
 from typing import Any, NamedTuple
 
 import torch
@@ -42,16 +43,18 @@ class Variant:
         call: Call,
         recording: Recording,
         graph: Graph,
-        admit: Callable[[Function], bool],
+        admit: Callable[[Function, bool], bool],
     ) -> None:
-        """`admit` opens a function, or returns False if there are too many."""
+        """`admit` opens a function, unless it is one too many and is not needed."""
         self.recording, self.graph, self._admit = recording, graph, admit
         self.trained = sorted(frozenset().union(*recording.reached))
         self.wanted = self._guess()
         self.needs_pytorch = False
         self._functions: dict[frozenset[int], Function] = {}
         self._indices = {x: i for i, x in enumerate(recording.operand_names)}
-        self._roles: dict[Library, tuple[list[int], list[int]]] = {}
+        self._roles: MutableMapping[Library, tuple[list[int], list[int]]] = (
+            weakref.WeakKeyDictionary()
+        )
         size = graph.model.graph.inputs[0].shape
         self.rows = torch.zeros(size[0] if size else 1, device=graph.device)
 
@@ -201,11 +204,11 @@ class Variant:
         detached = frozenset(map(output_name, self._all_outputs() - wanted))
         return function_for(graph, detached, ",".join(sources) or "none")
 
-    def prepare(self, wanted: frozenset[int]) -> bool:
+    def prepare(self, wanted: frozenset[int], is_needed: bool = False) -> bool:
         """Compiles the function for these outputs, unless that is one too many."""
         if wanted not in self._functions:
             function = self.function_of(self.graph, wanted)
-            if not self._admit(function):
+            if not self._admit(function, is_needed):
                 return False
             self._functions[wanted] = function
         return True
@@ -214,19 +217,12 @@ class Variant:
         """Returns the outputs of the function that serves these, now and next."""
         if not self.prepare(wanted):
             wanted = self._all_outputs()
-            self._functions.setdefault(
-                wanted, self.function_of(self.graph, wanted)
-            )
+            self.prepare(wanted, is_needed=True)
         self.wanted = wanted
         return wanted
 
     def library_for(self, wanted: frozenset[int]) -> Library:
         return self._functions[wanted].open()
-
-    def close(self) -> None:
-        for each in self._functions.values():
-            each.close()
-        self._roles.clear()
 
     def _roles_in(self, library: Library) -> tuple[list[int], list[int]]:
         if library not in self._roles:
