@@ -48,7 +48,8 @@ set(workers
   "${PARTITA_RUNTIME_SOURCE_DIR}/../tools/python/partita_torch/workers")
 set(sources "")
 foreach(module IN ITEMS blocks fields guard loader_rows loader_steps loaders
-    loading pool probe processes readers seeding server startup torch_internals)
+    loading pool probe processes readers seeding server startup torch_internals
+    user_code walker)
   file(READ "${workers}/${module}.py" text)
   string(APPEND sources "{\"${module}\", R\"python(${text})python\"},\n")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS

@@ -15,8 +15,8 @@ from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
 from ..errors import InputError
-from ..exporting.snapshot import ABSENT
 from ..exporting.torch_internals import current_graph_task
+from ..workers.walker import ABSENT
 from .calls import Call
 from .context import in_pytorch, warn
 from .execution import Execution

@@ -10,7 +10,7 @@ import traceback
 import warnings
 from collections.abc import Iterator
 
-from ..exporting.source_lines import is_of_model
+from ..workers.user_code import is_of_model
 
 
 class _Context(threading.local):

@@ -25,8 +25,9 @@ import torch
 from torch import Tensor, nn
 
 from ..errors import InputError
-from ..exporting.snapshot import ABSENT, Holder, is_plain
+from ..exporting.snapshot import Holder, is_plain
 from ..exporting.torch_internals import DisableTorchFunction, tree_map_only
+from ..workers.walker import ABSENT
 from . import nests
 from .reach import Held, Names, Place, Reach
 

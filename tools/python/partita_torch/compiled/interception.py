@@ -22,12 +22,12 @@ from typing import Any
 import torch
 from torch import nn
 
-from ..exporting.snapshot import ABSENT
 from ..exporting.torch_internals import (
     current_graph_task,
     dispatch_modes,
     has_function_transforms,
 )
+from ..workers.walker import ABSENT
 from .compiler import Compiler
 from .context import CONTEXT
 from .finder import TRACING

@@ -24,7 +24,7 @@ import torch
 from torch import Tensor, distributed, nn
 
 from ..errors import InputError
-from ..exporting.snapshot import ABSENT
+from ..workers.walker import ABSENT
 from .calls import Call
 from .context import warn
 from .draws import draw_seed

@@ -21,7 +21,7 @@ import dataclasses
 import operator
 import sys
 import types
-from collections.abc import Callable, Container, Hashable, Iterator, Mapping
+from collections.abc import Container, Hashable, Iterator, Mapping
 from typing import Any
 
 import numpy as np
@@ -31,15 +31,14 @@ import torch.utils.checkpoint
 from ..digests import digest_of
 from ..exporting import libraries
 from ..exporting.snapshot import (
-    ABSENT,
     Holder,
+    Parts,
     Snapshot,
+    differing_keys,
     is_plain,
-    is_same,
-    is_users_source,
 )
-from ..exporting.source_lines import is_of_model, is_users
-from ..workers.readers import MOST_ITEMS
+from ..workers.user_code import is_of_model, is_users
+from ..workers.walker import ABSENT, MOST_ITEMS
 
 # The exporter has its own code for some layers of libraries.
 _OF_LAYERS = tuple(f"{x.__path__[0]}/" for x in (torch.nn, libraries))
@@ -140,31 +139,29 @@ class Place:
     holder: Holder
     key: Any
     path: str
-    # This is equal for the same place in different walks.
-    identity: tuple[Hashable, Any]
-    # True for a parameter, a buffer or a submodule.
-    is_registered: bool
+
+    @property
+    def identity(self) -> tuple[Hashable, Any]:
+        """This is equal for the same place in different walks."""
+        if self.holder.variable:
+            return self.holder.variable(self.key).key()
+        table = self.holder.table
+        return self.path if table is None else id(table), self.key
 
     @property
     def is_variable(self) -> bool:
         """True for an attribute, a variable or an item of a dict."""
-        is_table = isinstance(self.holder.table, dict | None)
-        return is_table and self.holder.form != "{0}" and not self.is_registered
+        return bool(self.holder.variable) and not self.holder.is_registry
 
     def get(self) -> Any:
-        table = self.holder.table
-        entries = table if isinstance(table, dict) else self.holder.read()
-        return entries.get(self.key, ABSENT)
+        if self.holder.variable:
+            return self.holder.variable(self.key).get()
+        return self.holder.read().get(self.key, ABSENT)
 
     def put(self, value: Any) -> None:
-        """`ABSENT` deletes the entry."""
-        table = self.holder.table
-        if not isinstance(table, dict):
-            self.holder.write(self.holder.read() | {self.key: value})
-        elif value is ABSENT:
-            table.pop(self.key, None)
-        else:
-            table[self.key] = value
+        """`ABSENT` deletes the entry. A list can only be written as a whole."""
+        assert self.holder.variable
+        self.holder.variable(self.key).set(value)
 
 
 @dataclasses.dataclass(eq=False)
@@ -173,40 +170,18 @@ class Held:
 
     path: str
     holder: Holder
-    # This tells whether a key is tracked.
-    keeps: Callable[[Any], bool]
-    # This identifies the table, scope or cell that has a key.
-    owner_of: Callable[[Any], Hashable]
     is_registry: bool
-    contents: dict[Any, Any] = dataclasses.field(default_factory=dict)
+    contents: dict[Any, Any]
 
     def place(self, key: Any) -> Place:
         path = self.holder.form.format(self.path, key).lstrip(".")
-        identity = self.owner_of(key), key
-        return Place(self.holder, key, path, identity, self.is_registry)
+        return Place(self.holder, key, path)
 
     def read(self) -> dict[Any, Any]:
-        return {k: x for k, x in self.holder.read().items() if self.keeps(k)}
+        return self.holder.read()
 
     def changed_keys(self, now: dict[Any, Any]) -> list[Any]:
-        before = self.contents
-        return [
-            key
-            for key in before | now
-            if not is_same(before.get(key, ABSENT), now.get(key, ABSENT))
-        ]
-
-
-def _owner_in(
-    thing: Any, path: str, holder: Holder
-) -> Callable[[Any], Hashable]:
-    if holder.table is None and isinstance(thing, types.FunctionType):
-        cells = map(id, thing.__closure__ or ())
-        owners = dict(zip(thing.__code__.co_freevars, cells, strict=True))
-        scope = id(thing.__globals__)
-        return lambda key: owners.get(key, scope)
-    owner = path if holder.table is None else id(holder.table)
-    return lambda _: owner
+        return differing_keys(self.contents, now)
 
 
 class Reach(Snapshot):
@@ -225,56 +200,57 @@ class Reach(Snapshot):
         skipped: Container[Hashable] = (),
     ) -> None:
         self._names, self._skipped = names, skipped
-        self._module = roots["self"]
+        self._own_attributes = getattr(roots["self"], "__dict__", {})
         self.held: list[Held] = []
         self.ids: set[int] = set()
         super().__init__(roots, enters_libraries=True)
 
-    def _visit(self, path: str, thing: Any) -> None:
-        self._thing = thing
+    def _visit(self, path: str, thing: Any) -> Parts:
         self.ids.add(id(thing))
         if isinstance(thing, np.ndarray) and self._names is not None:
             holder = Holder(lambda: {0: digest_of_array(thing)}, lambda _: None)
-            self._hold(path, holder)
+            yield from self._hold(path, holder)
         elif type(thing).__module__.startswith(f"{__package__}."):
-            self._pending.append((path, getattr(thing, "__wrapped__", None)))
-        elif not isinstance(thing, Iterator) or is_users_source(
-            sys.modules.get(type(thing).__module__)
-        ):
-            super()._visit(path, thing)
+            yield path, getattr(thing, "__wrapped__", None)
+        elif not isinstance(thing, Iterator) or is_users(type(thing)):
+            yield from super()._visit(path, thing)
 
     def _has_room_for(self, items: int) -> bool:
         return True
 
-    def _hold(
-        self, path: str, holder: Holder, skipped: tuple[type, ...] = ()
-    ) -> None:
-        """Saves the contents of one container or object, and queues them."""
-        if path in self.generators:
-            return
-        names, unwanted, thing = self._names, self._skipped, self._thing
+    def _tracked(self, holder: Holder) -> Holder:
+        """Returns a holder that reads only the places that are tracked."""
+        names, skipped, variable = self._names, self._skipped, holder.variable
+        if variable is None:
+            return holder
         # `form` is the format of a place's path, here `object.attribute`.
-        is_registry = holder.form == "{0}.{1}" and holder.table is thing
-        has_attributes = holder.form == "{0}.{1}" and not is_registry
-        ignored = {"_compiled_call_impl", *HOOKS * (thing is self._module)}
-        owner_of = _owner_in(thing, path, holder)
+        has_attributes = holder.form == "{0}.{1}" and not holder.is_registry
+        is_root = holder.table is self._own_attributes
+        ignored = {"_compiled_call_impl", *HOOKS * is_root}
 
         def keeps(key: Any) -> bool:
             if has_attributes and (
                 key in ignored or (names is not None and key not in names)
             ):
                 return False
-            return (owner_of(key), key) not in unwanted
+            return not skipped or variable(key).key() not in skipped
 
-        held = Held(path, holder, keeps, owner_of, is_registry)
-        held.contents = held.read()
+        return holder._replace(
+            read=lambda: {k: x for k, x in holder.read().items() if keeps(k)}
+        )
+
+    def _hold(self, path: str, holder: Holder) -> Parts:
+        if path in self.generators:
+            return
+        holder = self._tracked(holder)
+        held = Held(path, holder, holder.is_registry, holder.read())
         self.held.append(held)
-        enters = names is not None or len(held.contents) <= MOST_ITEMS
+        enters = self._names is not None or len(held.contents) <= MOST_ITEMS
         for key, value in held.contents.items():
             if isinstance(value, torch.Tensor):
                 self.ids.add(id(value))
-            elif enters and not (is_plain(value) or isinstance(value, skipped)):
-                self._pending.append((held.place(key).path, value))
+            elif enters and not is_plain(value):
+                yield held.place(key).path, value
 
 
 class Guard:

@@ -13,12 +13,13 @@ from torch import Tensor
 from torch.nn import functional as F
 
 from ..errors import InputError
-from ..exporting.source_lines import at_caller, calling_frame, is_users
+from ..exporting.source_lines import at_caller, calling_frame
 from ..exporting.torch_internals import (
     DisableTorchFunction,
     FakeTensor,
     disable_current_modes,
 )
+from ..workers.user_code import is_users
 from . import draws
 from .dry_run import Substitution
 from .recording import Form

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
-from ..exporting.snapshot import ABSENT
 from ..exporting.torch_internals import foreach_add_
+from ..workers.walker import ABSENT
 from . import calls
 from .calls import Call, in_words, kind_of, kind_of_tensor
 from .execution import Execution

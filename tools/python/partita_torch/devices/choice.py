@@ -13,8 +13,8 @@ import torch
 
 from .. import targets
 from ..errors import InputError
-from ..exporting.source_lines import is_ours
 from ..options import TrainOptions
+from ..workers.user_code import is_ours
 from .mixed_precision import active_autocast
 from .settings import allows_tf32
 

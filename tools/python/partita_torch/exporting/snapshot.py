@@ -16,7 +16,6 @@ import logging
 import operator
 import pickle
 import random
-import sys
 import types
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -24,8 +23,9 @@ from typing import Any, NamedTuple
 import numpy as np
 import torch
 
-from ..workers.readers import MOST_ITEMS, globals_in
-from .source_lines import is_ours, is_users
+from ..workers import walker
+from ..workers.user_code import is_ours, is_users
+from ..workers.walker import ABSENT, MOST_ITEMS, Variable
 
 # No container with more than MOST_ITEMS is looked into. Nor are more items than
 # this in all containers together, apart from short ones.
@@ -35,9 +35,10 @@ _TRACED = (torch.Tensor, torch.SymInt, torch.SymFloat, torch.SymBool)
 _REGISTRIES = ("._modules", "._parameters", "._buffers")
 _CODE = (types.ModuleType, types.FunctionType, type)
 _OPAQUE = (types.ModuleType, logging.Logger)
-ABSENT = object()
 
 Contents = dict[Any, Any]
+# These are the objects that a visit leads to, each with its path.
+Parts = Iterator[tuple[str, Any]]
 # This names a container or an object alike in each process of a script: by its
 # path, the form of its entries' paths, and a number among those with these two.
 Place = tuple[str, str, int]
@@ -59,6 +60,10 @@ class Holder(NamedTuple):
     form: str = "{0}"
     # If one container has the entries, this is it.
     table: Any = None
+    # If the entries can be assigned one by one, this returns that of a key.
+    variable: Callable[[Any], Variable] | None = None
+    # True for a module's table of parameters, buffers or submodules.
+    is_registry: bool = False
 
 
 def is_plain(value: object) -> bool:
@@ -69,13 +74,22 @@ def is_same(a: object, b: object) -> bool:
     return a is b or (is_plain(a) and is_plain(b) and repr(a) == repr(b))
 
 
+def differing_keys(one: Contents, other: Contents) -> list[Any]:
+    return [
+        key
+        for key in one | other
+        if not is_same(one.get(key, ABSENT), other.get(key, ABSENT))
+    ]
+
+
 def _dict_holder(table: dict[Any, Any], form: str) -> Holder:
     def write(contents: Contents) -> None:
         table.clear()
         for key, value in contents.items():
             table[key] = value
 
-    return Holder(lambda: dict(table.items()), write, form, table)
+    variable = functools.partial(Variable, table)
+    return Holder(lambda: dict(table.items()), write, form, table, variable)
 
 
 def _items_holder(items: Any) -> Holder:
@@ -88,14 +102,13 @@ def _items_holder(items: Any) -> Holder:
 
 
 def _class_holder(kind: type) -> Holder:
-    def write(contents: Contents) -> None:
-        for name in vars(kind).keys() - contents.keys():
-            delattr(kind, name)
-        for name, value in contents.items():
-            if vars(kind).get(name, ABSENT) is not value:
-                setattr(kind, name, value)
+    variable = functools.partial(Variable, kind)
 
-    return Holder(lambda: dict(vars(kind)), write, "{0}.{1}")
+    def write(contents: Contents) -> None:
+        for name in {**vars(kind), **contents}:
+            variable(name).set(contents.get(name, ABSENT))
+
+    return Holder(lambda: dict(vars(kind)), write, "{0}.{1}", None, variable)
 
 
 def _pickled_holder(
@@ -147,37 +160,25 @@ def progress_of(iterator: Any, depth: int = 3) -> str:
 
 def _variables_holder(function: types.FunctionType) -> Holder:
     """Holds the variables of enclosing scopes that a function names."""
-    code, scope = function.__code__, function.__globals__
-    cells = dict(zip(code.co_freevars, function.__closure__ or (), strict=True))
-    names = globals_in(code) if is_users(code.co_filename) else []
+    named = dict(walker.scope_of(function, generous=False))
+    cells = function.__code__.co_freevars
+
+    def variable(name: str) -> Variable:
+        return named.get(name) or Variable(function.__globals__, name)
 
     def read() -> Contents:
-        found = {name: scope.get(name, ABSENT) for name in names}
-        for name, cell in cells.items():
-            with contextlib.suppress(ValueError):
-                found[name] = cell.cell_contents
-        return found
+        # A global without a value is an entry, so that `write` deletes it again.
+        return {
+            name: value
+            for name, each in named.items()
+            if (value := each.get()) is not ABSENT or name not in cells
+        }
 
     def write(contents: Contents) -> None:
         for name, value in contents.items():
-            if name in cells:
-                cells[name].cell_contents = value
-            elif value is ABSENT:
-                scope.pop(name, None)
-            else:
-                scope[name] = value
+            variable(name).set(value)
 
-    return Holder(read, write, "{1}")
-
-
-def is_users_source(source: object) -> bool:
-    members = getattr(source, "__dict__", {})
-    file = members.get("__file__")
-    return is_users(file) if file else members.get("__name__") == "__main__"
-
-
-def _is_users_class(kind: type) -> bool:
-    return is_users_source(sys.modules.get(kind.__module__))
+    return Holder(read, write, "{1}", None, variable)
 
 
 class Snapshot:
@@ -196,16 +197,12 @@ class Snapshot:
         self._entries: dict[str, tuple[Holder, Any]] = {}
         self._saved: dict[Place, tuple[Holder, Contents]] = {}
         self._alike: collections.Counter[Any] = collections.Counter()
-        self._pending = collections.deque(
-            [("random", random), ("numpy.random", np.random), *roots.items()]
-        )
         self._items_left = _MOST_IN_ALL
-        seen: dict[int, object] = {}
-        while self._pending:
-            path, thing = self._pending.popleft()
-            if id(thing) not in seen:
-                seen[id(thing)] = thing
-                self._visit(path, thing)
+        walker.walk(
+            [("random", random), ("numpy.random", np.random), *roots.items()],
+            lambda part: self._visit(*part),
+            id_of=lambda part: id(part[1]),
+        )
 
     def tensors(self) -> dict[str, torch.Tensor]:
         return {
@@ -215,14 +212,7 @@ class Snapshot:
         }
 
     def changes_since(self, earlier: "Snapshot") -> list[str]:
-        return [
-            path
-            for path in self.values | earlier.values
-            if not is_same(
-                self.values.get(path, ABSENT),
-                earlier.values.get(path, ABSENT),
-            )
-        ]
+        return differing_keys(self.values, earlier.values)
 
     def watch(self, path: str) -> Callable[[], bool]:
         """Returns a test of whether an entry has changed from now on."""
@@ -239,14 +229,9 @@ class Snapshot:
             if place[0] in self.generators:
                 continue
             now = holder.read()
-            assigned = {
-                key: each
-                for key, each in now.items()
-                if not is_same(before.get(key, ABSENT), each)
-            }
-            removed = [key for key in before if key not in now]
-            if assigned or removed:
-                found[place] = Edit(assigned, removed)
+            if keys := differing_keys(before, now):
+                assigned = {key: now[key] for key in keys if key in now}
+                found[place] = Edit(assigned, [x for x in keys if x not in now])
         return found
 
     def apply(self, place: Place, edit: Edit) -> None:
@@ -273,78 +258,74 @@ class Snapshot:
 
     def restore(self) -> None:
         for holder, contents in self._saved.values():
-            now = holder.read()
-            if now.keys() != contents.keys() or not all(
-                is_same(now[key], each) for key, each in contents.items()
-            ):
+            if differing_keys(contents, holder.read()):
                 holder.write(contents)
 
-    def _hold(
-        self, path: str, holder: Holder, skipped: tuple[type, ...] = ()
-    ) -> None:
-        contents = holder.read()
+    def _hold(self, path: str, holder: Holder) -> Parts:
+        """Saves one container or object, and yields what it leads to."""
         self._alike[path, holder.form] += 1
         place = path, holder.form, self._alike[path, holder.form]
-        self._saved[place] = holder, contents
-        for key, value in contents.items():
+        self._saved[place] = holder, holder.read()
+        for key, value in self._followed(place).items():
             inner = holder.form.format(path, key).lstrip(".")
             if not isinstance(value, _PLAIN + _TRACED):
-                if not isinstance(value, skipped):
-                    self._pending.append((inner, value))
+                yield inner, value
                 continue
             # Variables of different scopes may have one name.
             while inner in self.values:
                 inner += " "
             self.values[inner], self._entries[inner] = value, (holder, key)
 
-    def _visit(self, path: str, thing: Any) -> None:
+    def _followed(self, place: Place) -> Contents:
+        return self._saved[place][1]
+
+    def _visit(self, path: str, thing: Any) -> Parts:
         if isinstance(thing, dict | list | tuple | set | collections.deque):
-            self._visit_container(path, thing)
+            yield from self._visit_container(path, thing)
             # A data set may be a list with attributes and methods of its own.
-            if _is_users_class(type(thing)) and type(thing).__dictoffset__:
-                self._visit_object(path, thing)
+            if is_users(type(thing)) and type(thing).__dictoffset__:
+                yield from self._visit_object(path, thing)
         elif generator := _generator_holder(thing):
             self.generators.add(path)
-            self._hold(path, generator)
+            yield from self._hold(path, generator)
         elif isinstance(thing, np.ndarray):
             if thing.size <= MOST_ITEMS and not thing.dtype.hasobject:
                 put = functools.partial(np.copyto, thing)
-                self._hold(path, _pickled_holder(lambda: thing, put))
+                yield from self._hold(path, _pickled_holder(lambda: thing, put))
         elif isinstance(thing, types.FunctionType):
             if not is_ours(thing.__code__.co_filename):
                 self.code.append(thing.__code__)
-                self._hold(path, _variables_holder(thing))
-                self._hold(path, _dict_holder(vars(thing), "{0}.{1}"))
-                self._pending.append((path, thing.__defaults__))
-        elif isinstance(thing, types.MethodType):
-            self._pending += [(path, thing.__self__), (path, thing.__func__)]
-        elif isinstance(thing, staticmethod | classmethod):
-            self._pending.append((path, thing.__func__))
-        elif isinstance(thing, functools.partial):
-            self._pending += [(path, thing.func), (path, thing.args)]
-            self._hold(path, _dict_holder(thing.keywords, "{1}"))
+                yield from self._hold(path, _variables_holder(thing))
+                attributes = _dict_holder(vars(thing), "{0}.{1}")
+                yield from self._hold(path, attributes)
+                yield path, thing.__defaults__
+        elif wrapped := walker.wrapped_by(thing):
+            yield from ((path, each) for each in wrapped)
+            if isinstance(thing, functools.partial):
+                yield from self._hold(path, _dict_holder(thing.keywords, "{1}"))
         elif isinstance(thing, type):
-            for kind in filter(_is_users_class, thing.__mro__):
-                self._hold(kind.__name__, _class_holder(kind))
+            for kind in filter(is_users, thing.__mro__):
+                yield from self._hold(kind.__name__, _class_holder(kind))
         elif type(thing).__dictoffset__:
-            self._visit_object(path, thing)
+            yield from self._visit_object(path, thing)
 
     def _has_room_for(self, items: int) -> bool:
         has_room = items <= max(_SHORT, min(MOST_ITEMS, self._items_left))
         self._items_left -= items * (has_room and items > _SHORT)
         return has_room
 
-    def _visit_container(self, path: str, thing: Any) -> None:
+    def _visit_container(self, path: str, thing: Any) -> Parts:
         is_dict = isinstance(thing, dict)
         if is_dict and f".{path}".endswith(_REGISTRIES):
-            self._hold(path.rpartition(".")[0], _dict_holder(thing, "{0}.{1}"))
+            holder = _dict_holder(thing, "{0}.{1}")._replace(is_registry=True)
+            yield from self._hold(path.rpartition(".")[0], holder)
         elif self._has_room_for(len(thing)):
             if is_dict:
-                self._hold(path, _dict_holder(thing, "{0}[{1!r}]"))
+                yield from self._hold(path, _dict_holder(thing, "{0}[{1!r}]"))
             else:
-                self._hold(path, _items_holder(thing))
+                yield from self._hold(path, _items_holder(thing))
 
-    def _visit_object(self, path: str, thing: Any) -> None:
+    def _visit_object(self, path: str, thing: Any) -> Parts:
         members = object.__getattribute__(thing, "__dict__")
         if isinstance(thing, torch.nn.Module):
             while path in self.modules:
@@ -353,32 +334,30 @@ class Snapshot:
         elif not (
             isinstance(thing, types.SimpleNamespace | argparse.Namespace)
             or (self._enters_libraries and not isinstance(thing, _OPAQUE))
-            or _is_users_class(type(thing))
-            or is_users_source(thing)
+            or is_users(type(thing))
+            or is_users(thing)
         ):
             # A library's object may be a logger or a connection, which must
             # not be set back. A pipeline's modules are found all the same.
-            self._pending += [
-                (f"{path}.{name}", each)
-                for name, each in list(members.items())
-                if issubclass(type(each), torch.nn.Module)
-            ]
+            for name, each in list(members.items()):
+                if issubclass(type(each), torch.nn.Module):
+                    yield f"{path}.{name}", each
             return
         # A source file's variables count, but not all code that it imports.
         skipped = _CODE if isinstance(thing, types.ModuleType) else ()
-        self._hold(path, _dict_holder(members, "{0}.{1}"), skipped)
-        self._pending.append((path, type(thing)))
+        parts = self._hold(path, _dict_holder(members, "{0}.{1}"))
+        yield from (x for x in parts if not isinstance(x[1], skipped))
+        yield path, type(thing)
 
 
 class SnapshotWithIterators(Snapshot):
     """Also sees that an iterator has moved on, but cannot set it back."""
 
-    def _visit(self, path: str, thing: Any) -> None:
-        if isinstance(thing, Iterator) and not _is_users_class(type(thing)):
+    def _visit(self, path: str, thing: Any) -> Parts:
+        if isinstance(thing, Iterator) and not is_users(type(thing)):
             read = functools.partial(progress_of, thing)
-            self._hold(path, Holder(lambda: {0: read()}, lambda _: None))
-        else:
-            super()._visit(path, thing)
+            return self._hold(path, Holder(lambda: {0: read()}, lambda _: None))
+        return super()._visit(path, thing)
 
 
 def paths_in(edits: Mapping[Place, Edit]) -> list[str]:

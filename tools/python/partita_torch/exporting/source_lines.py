@@ -1,49 +1,17 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Tells the user's code from the tracer's, and points to its lines."""
+"""Points to the lines of the model's code."""
 
 import contextlib
-import functools
-import importlib
 import linecache
 import sys
-import sysconfig
 import traceback
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from types import FrameType
 from typing import Any
 
-_PACKAGE = str(Path(__file__).parents[1])
-_STANDARD = sysconfig.get_path("stdlib")
-_OF_TRACER = tuple(
-    f"{importlib.import_module(name).__path__[0]}/"
-    for name in ("torch", "numpy", "sympy", "mpmath")
-)
-
-
-def is_ours(file: str) -> bool:
-    return file.startswith(f"{_PACKAGE}/")
-
-
-@functools.cache
-def is_of_model(file: str) -> bool:
-    """True for the user's files, and for libraries of models such as timm."""
-    if is_ours(file) or file.startswith(("<frozen", "<eval_with_key")):
-        return False
-    if file.startswith(_OF_TRACER):
-        return False
-    return "-packages/" in file or not file.startswith(_STANDARD)
-
-
-@functools.cache
-def is_users(file: str) -> bool:
-    """False for an installed library too, wherever on the path it lies."""
-    folders = [x for x in sys.path if x and file.startswith(f"{x}/")]
-    is_installed = "-packages/" in file or any(
-        any(Path(each).glob("*.dist-info")) for each in sorted(folders)[-1:]
-    )
-    return is_of_model(file) and not is_installed
+from ..workers.user_code import is_of_model
 
 
 def at_line(file: str, number: int) -> str:

@@ -19,7 +19,6 @@ import collections
 import io
 import pickle
 import re
-import sys
 import types
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
@@ -28,10 +27,10 @@ import numpy as np
 import torch
 
 from ..exporting import snapshot
-from ..exporting.snapshot import Contents, Place, Snapshot, is_plain
-from ..exporting.source_lines import is_users
+from ..exporting.snapshot import Contents, Parts, Place, Snapshot, is_plain
 from ..workers.loaders import is_loader
-from ..workers.readers import MOST_ITEMS
+from ..workers.user_code import is_users
+from ..workers.walker import MOST_ITEMS
 
 _CONTAINERS = dict, list, tuple, set, collections.deque
 _CODE = (
@@ -46,10 +45,6 @@ _OUTPUT_PACKAGES = "logging", "matplotlib"
 # The formats of the paths of a list's items, a function's variables and a
 # dict's values. {0} is the path of the container, and {1} the key.
 ITEMS, VARIABLES, _KEYS = "{0}[{1}]", "{1}", "{0}[{1!r}]"
-
-
-def _is_users(thing: object) -> bool:
-    return snapshot.is_users_source(sys.modules.get(type(thing).__module__))
 
 
 def _can_pickle(thing: object, others: Collection[int]) -> bool:
@@ -83,7 +78,7 @@ def is_outlet(thing: object, others: Collection[int]) -> bool:
         return True
     if isinstance(thing, (Iterator, torch.nn.Module, *_CONTAINERS, *_CODE)):
         return False
-    return not (_is_users(thing) or _can_pickle(thing, others))
+    return not (is_users(type(thing)) or _can_pickle(thing, others))
 
 
 def _has_state_in_attributes(thing: object) -> bool:
@@ -170,47 +165,38 @@ class Reach(Snapshot):
         self.objects[path] = thing
         return path
 
-    def _hold(
-        self,
-        path: str,
-        holder: snapshot.Holder,
-        skipped: tuple[type, ...] = (),
-    ) -> None:
-        place = path, holder.form, self._alike[path, holder.form] + 1
-        contents, hidden = holder.read(), self._changed.get(place, ())
-        shown = {key: x for key, x in contents.items() if key not in hidden}
-        super()._hold(path, holder._replace(read=lambda: shown), skipped)
-        self._saved[place] = holder, contents
+    def _followed(self, place: Place) -> Contents:
+        contents, hidden = self._saved[place][1], self._changed.get(place, ())
+        return {key: x for key, x in contents.items() if key not in hidden}
 
-    def _visit(self, path: str, thing: Any) -> None:
+    def _visit(self, path: str, thing: Any) -> Parts:
         if id(thing) in self._others or is_plain(thing):
             return
         if torch.is_tensor(thing):
             self.values[path] = thing
             return
         name = path if isinstance(thing, tuple) else self._name(path, thing)
-        held = len(self._saved), len(self._pending)
+        held = len(self._saved)
         if isinstance(thing, torch.Generator):
-            self._hold(
-                path, snapshot._pickled_holder(thing.get_state, thing.set_state)
-            )
+            holder = snapshot._pickled_holder(thing.get_state, thing.set_state)
+            parts = list(self._hold(path, holder))
         elif is_loader(thing):
             # The rest of a DataLoader changes whenever it is iterated over.
-            for part in "dataset", "generator":
-                self._pending.append((f"{path}.{part}", getattr(thing, part)))
+            followed = "dataset", "generator"
+            parts = [(f"{path}.{x}", getattr(thing, x)) for x in followed]
         else:
-            super()._visit(path, thing)
-        # If the visit has saved and queued nothing, it could not look inside.
-        if held == (len(self._saved), len(self._pending)):
+            parts = list(super()._visit(path, thing))
+        # If the visit has saved and found nothing, it could not look inside.
+        if held == len(self._saved) and not parts:
             self._note_unseen(name, thing)
         if self._is_of_library(thing):
-            found = range(held[1], len(self._pending))
-            self._of_libraries.update(id(self._pending[i][1]) for i in found)
+            self._of_libraries.update(id(each) for _, each in parts)
+        yield from parts
 
     def _is_of_library(self, thing: Any) -> bool:
         if isinstance(thing, types.FunctionType):
-            return not is_users(thing.__code__.co_filename)
-        return id(thing) in self._of_libraries and not _is_users(thing)
+            return not is_users(thing)
+        return id(thing) in self._of_libraries and not is_users(type(thing))
 
     def _note_unseen(self, name: str, thing: Any) -> None:
         """Lists an object that was not looked into as an array or as sealed."""
@@ -224,7 +210,7 @@ class Reach(Snapshot):
         ):
             self.sealed[name] = thing
 
-    def _visit_container(self, path: str, thing: Any) -> None:
+    def _visit_container(self, path: str, thing: Any) -> Parts:
         if not isinstance(thing, set) or len(thing) > MOST_ITEMS:
             return super()._visit_container(path, thing)
 
@@ -236,14 +222,14 @@ class Reach(Snapshot):
         holder = snapshot.Holder(lambda: dict.fromkeys(thing), write, _KEYS)
         return self._hold(path, holder)
 
-    def _visit_object(self, path: str, thing: Any) -> None:
+    def _visit_object(self, path: str, thing: Any) -> Parts:
         is_entered = (
             not isinstance(thing, (torch.nn.Module, *_CODE))
-            and not _is_users(thing)
+            and not is_users(type(thing))
             and _has_state_in_attributes(thing)
             and not is_outlet(thing, self._others)
         )
         if is_entered:
             self._of_libraries.add(id(thing))
         self._enters_libraries = is_entered
-        super()._visit_object(path, thing)
+        return super()._visit_object(path, thing)

@@ -16,7 +16,8 @@ from typing import Any
 
 from ..devices import pickling
 from ..errors import InputError, summary
-from ..workers.readers import MOST_ITEMS, variables_in
+from ..workers.readers import variables_in
+from ..workers.walker import MOST_ITEMS
 
 # Objects of these packages, such as locks and queues, work only in the script's
 # own processes.

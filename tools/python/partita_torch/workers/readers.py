@@ -22,129 +22,59 @@ from __future__ import annotations
 
 import contextlib
 import copy
-import dis
-import functools
 import os
 import random
 import sys
 import types
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from multiprocessing.connection import Connection
 from multiprocessing.managers import BaseProxy
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
-from .seeding import is_users_file, names_in_code, parts_of, seeder_of
+from . import walker
+from .seeding import seeder_of
 from .torch_internals import as_only_worker
+from .user_code import is_users
+from .walker import ABSENT, MOST_ITEMS, Variable
 
-# A longer container or array holds data, whose items are not worth copying.
-MOST_ITEMS = 10_000
 _CODE = (types.ModuleType, types.FunctionType, type, staticmethod, classmethod)
 _PLAIN = {bool, int, float, str, bytes, type(None)}
-_ABSENT = object()
 
 
 class CopyError(Exception):
     """The reader holds something that cannot be copied, such as a queue."""
 
 
-class _Variable(NamedTuple):
-    """A global, a cell of a closure, or an attribute of a function or class."""
-
-    holder: Any
-    name: str
-
-    def key(self) -> tuple[int, str]:
-        return id(self.holder), self.name
-
-    def get(self) -> Any:
-        if isinstance(self.holder, dict):
-            return self.holder.get(self.name, _ABSENT)
-        if isinstance(self.holder, type):
-            return vars(self.holder).get(self.name, _ABSENT)
-        try:
-            return getattr(self.holder, self.name)
-        except ValueError:
-            # The cell is empty.
-            return _ABSENT
-
-    def set(self, value: Any) -> None:
-        if value is _ABSENT or self.get() is value:
-            return
-        if isinstance(self.holder, dict):
-            self.holder[self.name] = value
-        else:
-            setattr(self.holder, self.name, value)
-
-
-@functools.lru_cache(maxsize=4096)
-def globals_in(code: types.CodeType) -> list[str]:
-    """Returns the globals that `code` and the code nested in it name."""
-    names = [
-        each.argval
-        for each in dis.get_instructions(code)
-        if each.opname.endswith("_GLOBAL")
-    ]
-    inner = (x for x in code.co_consts if isinstance(x, types.CodeType))
-    return sum(map(globals_in, inner), names)
-
-
-def _is_users_module(module: Any) -> bool:
-    members = getattr(module, "__dict__", {})
-    is_script = members.get("__name__") == "__main__"
-    return is_script or is_users_file(members.get("__file__"))
-
-
-def _is_users_class(kind: type) -> bool:
-    """True if the user's own code defines this class.
-
-    A class whose module is missing counts too: a worker does not have the
-    module of a class that was pickled by value.
-    """
-    module = sys.modules.get(kind.__module__)
-    return module is None or _is_users_module(module)
-
-
-def _variables_of(thing: Any) -> list[_Variable]:
+def _users_variables(thing: Any) -> list[Variable]:
     """Returns the variables that a user's function or class refers to."""
     kind = type(thing)
-    if issubclass(kind, type) and _is_users_class(thing):
+    if issubclass(kind, type) and is_users(thing, generous=True):
         return [
-            _Variable(thing, name)
+            Variable(thing, name)
             for name, each in vars(thing).items()
             if not name.startswith(("__", "_abc_"))
             and not hasattr(type(each), "__get__")
         ]
-    file = thing.__code__.co_filename if kind is types.FunctionType else None
-    if not is_users_file(file) or str(file).startswith("<frozen"):
+    if kind is not types.FunctionType or not is_users(thing, generous=True):
         return []
-    found = [
-        *(_Variable(thing.__globals__, x) for x in globals_in(thing.__code__)),
-        *(_Variable(x, "cell_contents") for x in thing.__closure__ or ()),
-        *(_Variable(thing, x) for x in ("__defaults__", "__kwdefaults__")),
-        *(_Variable(vars(thing), x) for x in vars(thing)),
-    ]
+    found = walker.variables_of(thing, generous=True)
     # The code may also name the globals of another file, as in `data.reader`.
-    names, modules = list(names_in_code(thing.__code__)), set()
+    names, modules = walker.names_in(thing.__code__), set()
     for each in found:
         value = each.get()
-        is_module = type(value) is types.ModuleType
-        if is_module and value not in modules and _is_users_module(value):
+        is_new = type(value) is types.ModuleType and value not in modules
+        if is_new and is_users(value, generous=True):
             modules.add(value)
-            found += (_Variable(vars(value), name) for name in names)
-    return [each for each in found if each.get() is not _ABSENT]
+            found += (Variable(vars(value), name) for name in names)
+    return [each for each in found if each.get() is not ABSENT]
 
 
 def variables_in(function: types.FunctionType) -> dict[str, Any]:
     """Returns a function's closure variables and used globals, by name."""
-    code = function.__code__
-    cells = zip(code.co_freevars, function.__closure__ or ())  # noqa: B905
-    found = {name: _Variable(x, "cell_contents").get() for name, x in cells}
-    for each in _variables_of(function):
-        if each.holder is function.__globals__:
-            found[each.name] = each.get()
-    return found
+    scope = walker.scope_of(function, generous=True)
+    return {name: each.get() for name, each in scope}
 
 
 def _is_data(thing: Any) -> bool:
@@ -152,7 +82,7 @@ def _is_data(thing: Any) -> bool:
 
     That is a `torch.nn.Module`, a tensor that a lazy module has not initialized
     yet, or an array, tensor or container of more than `MOST_ITEMS` items.
-    `_Reach` does not look inside it. If only variables refer to it,
+    The search does not look inside it. If only variables refer to it,
     `Reader.copy` shares it, or makes a shallow copy of a list, dict or set.
     """
     kind, torch = type(thing), sys.modules.get("torch")
@@ -176,7 +106,7 @@ def _is_sentinel(thing: Any) -> bool:
         kind.__bases__ == (object,)
         and bool(kind.__dictoffset__)
         and not object.__getattribute__(thing, "__dict__")
-        and not _is_users_class(kind)
+        and not is_users(kind, generous=True)
     )
 
 
@@ -189,42 +119,35 @@ def is_connection(thing: Any) -> bool:
     return issubclass(type(thing), (Connection, BaseProxy))
 
 
-class _Reach:
-    """Finds all objects and variables that `root` refers to, at any depth.
+def _entered_parts(thing: Any) -> Iterable[Any]:
+    kind = type(thing)
+    if kind is types.FunctionType:
+        # A library's decorator has the user's function in its closure.
+        return thing.__closure__ or ()
+    is_library = issubclass(kind, type) and not is_users(thing, generous=True)
+    if is_library or issubclass(kind, types.ModuleType) or _is_data(thing):
+        return []
+    return walker.parts_of(thing)
 
-    `objects` has the objects by id. Those whose ids are in `excluded` are
-    neither listed nor searched.
+
+def variables_reached(
+    root: Any, excluded: Container[int] = ()
+) -> tuple[list[Variable], list[Any]]:
+    """Returns the user's variables that `root` refers to, and all such objects.
+
+    The objects whose ids are in `excluded` are neither listed nor searched.
     """
+    variables: dict[object, Variable] = {}
 
-    def __init__(self, root: Any, excluded: Container[int] = ()) -> None:
-        self.objects: dict[int, Any] = {}
-        self.variables: dict[tuple[int, str], _Variable] = {}
-        pending = [root]
-        while pending:
-            thing = pending.pop()
-            if id(thing) not in self.objects and id(thing) not in excluded:
-                self.objects[id(thing)] = thing
-                variables = _variables_of(thing)
-                self.variables |= {each.key(): each for each in variables}
-                pending += (each.get() for each in variables)
-                pending += self._parts(thing)
+    def visit(thing: Any) -> list[Any]:
+        own = _users_variables(thing)
+        variables.update((each.key(), each) for each in own)
+        return [*(each.get() for each in own), *_entered_parts(thing)]
 
-    @staticmethod
-    def _parts(thing: Any) -> list[Any]:
-        kind = type(thing)
-        if kind is types.FunctionType:
-            # A library's decorator has the user's function in its closure.
-            return list(thing.__closure__ or ())
-        is_library = issubclass(kind, type) and not _is_users_class(thing)
-        if is_library or issubclass(kind, types.ModuleType) or _is_data(thing):
-            return []
-        return [x for x in parts_of(thing) if type(x) not in _PLAIN]
-
-
-def variables_reached(root: Any) -> tuple[list[_Variable], list[Any]]:
-    """Returns the user's variables that `root` refers to, and all such objects."""
-    reach = _Reach(root)
-    return list(reach.variables.values()), list(reach.objects.values())
+    objects = walker.walk(
+        [root], visit, lambda x: type(x) not in _PLAIN and id(x) not in excluded
+    )
+    return list(variables.values()), objects
 
 
 class Reader:
@@ -260,15 +183,11 @@ class Reader:
 
     def look_again(self) -> None:
         """Lets further copies begin with the variables as they are now."""
-        theirs = _Reach(self._others)
-        own = _Reach(self._source, theirs.objects)
-        self._shared = theirs.objects
-        self.objects = list(own.objects.values())
-        self._values = [
-            (each, each.get())
-            for key, each in own.variables.items()
-            if key not in theirs.variables
-        ]
+        theirs, shared = variables_reached(self._others)
+        self._shared = {id(each): each for each in shared}
+        own, self.objects = variables_reached(self._source, self._shared)
+        excluded = {each.key() for each in theirs}
+        self._values = [(x, x.get()) for x in own if x.key() not in excluded]
 
     def copy(self, copies_variables: bool = True) -> ReaderCopy:
         """Returns a fresh copy. Raises CopyError if `source` cannot be copied.
@@ -357,7 +276,7 @@ class ReaderCopy:
     def __init__(
         self,
         source: Any,
-        values: list[tuple[_Variable, Any]],
+        values: list[tuple[Variable, Any]],
         is_in_worker: Callable[[], bool],
         expects_worker: bool,
     ) -> None:
@@ -388,7 +307,7 @@ class ReaderCopy:
             with self.bound(), contextlib.ExitStack() as stack:
                 if self._expects_worker:
                     stack.enter_context(as_only_worker(self.source))
-                item = next(items, _ABSENT)
-            if item is _ABSENT:
+                item = next(items, ABSENT)
+            if item is ABSENT:
                 return
             yield item

@@ -11,19 +11,15 @@ import itertools
 import random
 import struct
 import sys
-import sysconfig
-import types
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import numpy as np
 
+from .walker import parts_of, walk
+
 Seeder = Callable[[int], object]
 
-_LIBRARIES = tuple({sysconfig.get_path(name) for name in ("stdlib", "purelib")})
-# What these hold differs between processes, such as the generator of the names
-# of the locks that tqdm makes on its first use.
-_OF_THE_PROCESS = "logging", "multiprocessing", "tempfile", "threading"
 _LEAVES = (str, bytes, int, float, type(None), np.ndarray, np.generic)
 
 
@@ -76,80 +72,16 @@ def seeder_of(thing: object) -> Seeder | None:
     return None
 
 
-def names_in_code(code: types.CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, types.CodeType):
-            yield from names_in_code(constant)
-
-
-def is_users_file(file: str | None) -> bool:
-    return (
-        file is not None
-        and not file.startswith(_LIBRARIES)
-        and "-packages/" not in file
-    )
-
-
-def _parts_of_function(function: types.FunctionType) -> Iterator[object]:
-    yield function.__defaults__
-    yield from function.__closure__ or ()
-    if is_users_file(function.__code__.co_filename):
-        yield from map(function.__globals__.get, names_in_code(function.__code__))
-
-
-def parts_of(thing: Any) -> Iterable[object]:
-    """Returns what `thing` refers to, in an order that all hosts share."""
-    kind = type(thing)
-    if kind in (list, tuple):
-        return thing  # type: ignore[no-any-return]
-    if kind is dict:
-        return thing.values()  # type: ignore[no-any-return]
-    if kind is types.FunctionType:
-        return _parts_of_function(thing)
-    if kind is types.CellType:
-        return [thing.cell_contents] if thing != types.CellType() else []
-    if kind in (types.MethodType, types.BuiltinMethodType):
-        return [thing.__self__, getattr(thing, "__func__", None)]
-    if isinstance(thing, types.ModuleType):
-        members = vars(thing)
-        return members.values() if is_users_file(members.get("__file__")) else []
-    if isinstance(thing, type):
-        return [*vars(thing).values(), *thing.__bases__]
-    if str(kind.__module__).partition(".")[0] in _OF_THE_PROCESS:
-        return []
-    parts: list[object] = [kind]
-    if isinstance(thing, functools.partial):
-        parts += [thing.func, thing.args, thing.keywords]
-    elif isinstance(thing, (staticmethod, classmethod)):
-        parts.append(thing.__func__)
-    elif isinstance(thing, dict):
-        parts += dict.values(thing)
-    elif isinstance(thing, (list, tuple)):
-        parts += thing
-    if kind.__dictoffset__:
-        parts += object.__getattribute__(thing, "__dict__").values()
-    return parts
-
-
 def own_seeders(dataset: object) -> list[Seeder]:
     """Finds the generators that a data set, its transforms or its code own."""
     seeders = []
-    # The values keep the objects alive, whose addresses could else be reused.
-    seen: dict[int, object] = {}
-    pending: list[Iterator[object]] = [iter([dataset])]
-    while pending:
-        for thing in pending[-1]:
-            if isinstance(thing, _LEAVES) or id(thing) in seen:
-                continue
-            seen[id(thing)] = thing
-            if seeder := seeder_of(thing):
-                seeders.append(seeder)
-                continue
-            pending.append(iter(list(parts_of(thing))))
-            break
-        else:
-            pending.pop()
+
+    def visit(thing: object) -> Iterable[object]:
+        if seeder := seeder_of(thing):
+            seeders.append(seeder)
+        return () if seeder else parts_of(thing)
+
+    walk([dataset], visit, lambda x: not isinstance(x, _LEAVES), depth_first=True)
     return seeders
 
 

@@ -10,11 +10,11 @@ import torch
 from torch import nn
 
 from ...errors import InputError
+from ...workers.user_code import is_users
 from ..lessons import Lessons
 from ..nodes import scopes_of
 from ..onnx.evaluation import is_draw
 from ..placeholders import lacks_values, placeholder_like
-from ..source_lines import is_users
 from ..torch_internals import BatchNorm
 
 # Apart from dropout, eval mode gives these only other kernels.

@@ -18,9 +18,10 @@ from unittest import mock
 import torch
 from torch.fx.experimental.symbolic_shapes import GuardOnDataDependentSymNode
 
+from ...workers.user_code import is_of_model
 from ..failures import FixedBatchError
 from ..lessons import Lessons
-from ..source_lines import at_caller, calling_frame, is_of_model
+from ..source_lines import at_caller, calling_frame
 from ..torch_internals import (
     FakeTensor,
     detect_fake_mode,
