@@ -5,8 +5,11 @@
 import functools
 import random
 
+import numpy as np
+from partita_torch.compiled import reach as compiled_reach
 from partita_torch.training.callback_reach import Reach
 from partita_torch.workers.seeding import own_seeders
+from torch import nn
 
 
 class Named(random.Random):
@@ -82,3 +85,9 @@ def test_the_places_of_a_callbacks_state_stay():
         (("Tracker", "{0}.{1}", 1), {"calls": 1}),
         (("HISTORY", "{0}[{1}]", 1), {0: 4}),
     ]
+
+
+def test_a_compiled_module_may_hold_a_method_of_cython():
+    module = nn.Identity()
+    module.draw = np.random.default_rng().normal
+    assert id(module.draw) in compiled_reach.Reach({"self": module}).ids

@@ -210,7 +210,7 @@ class Reach(Snapshot):
         if isinstance(thing, np.ndarray) and self._names is not None:
             holder = Holder(lambda: {0: digest_of_array(thing)}, lambda _: None)
             yield from self._hold(path, holder)
-        elif type(thing).__module__.startswith(f"{__package__}."):
+        elif str(type(thing).__module__).startswith(f"{__package__}."):
             yield path, getattr(thing, "__wrapped__", None)
         elif not isinstance(thing, Iterator) or is_users(type(thing)):
             yield from super()._visit(path, thing)
