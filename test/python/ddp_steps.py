@@ -267,8 +267,13 @@ def unequal():
     figures = {"memory": "8 GB", "bandwidth": "1000 GB/s"}
     groups = [{"kind": f"cpu {x}", "flops": x} | figures for x in rates]
     link = {"bandwidth": "1000 GB/s", "latency": "0.01 us"}
-    file = Path(f"machine-{distributed.get_rank()}.json")
-    file.write_text(json.dumps({"groups": groups, "links": {"between": link}}))
+    file, machine = (
+        Path("machine.json"),
+        {"groups": groups, "links": {"between": link}},
+    )
+    if distributed.get_rank() == 0:
+        file.write_text(json.dumps(machine))
+    distributed.barrier()
     memories = []
 
     def script(decorate):
@@ -337,6 +342,9 @@ def refusals():
         InputError, match="share a plan: DDP has a static graph"
     ):
         compiled(static, sync="all_reduce")(x)
+    with pytest.raises(InputError, match="share a plan: their options differ"):
+        method = "all_reduce" if rank else "poseidon"
+        compiled(DistributedDataParallel(network()), sync=method)(x)
     sharded = fully_shard(network())
     sharded.set_gradient_divide_factor(1.0)
     with pytest.raises(

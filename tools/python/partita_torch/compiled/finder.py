@@ -298,11 +298,13 @@ class Finder:
             name += f" for {team.peers.size} processes" if team else ""
             seconds = time.monotonic() - known.began
             reason = f", because {known.cause}" if known.cause else ""
-            self._say(Routine(f"compiled  {name} ({seconds:.0f} s){reason}"))
+            self._options.say(
+                Routine(f"compiled  {name} ({seconds:.0f} s){reason}")
+            )
         if self._options.rehearses:
             with _aside():
                 cache = self._options.cache_dir
-                self._say(rehearse_variant(variant, call, cache))
+                self._options.say(rehearse_variant(variant, call, cache))
         return True
 
     def _admit(
@@ -335,10 +337,6 @@ class Finder:
             raise InputError(text)
         known.is_full = True
         warn(f"further kinds of calls run in PyTorch, since {text}")
-
-    def _say(self, line: str) -> None:
-        if line and not (isinstance(line, Routine) and self._options.is_quiet):
-            print(line, flush=True)
 
 
 @contextlib.contextmanager

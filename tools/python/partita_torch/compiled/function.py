@@ -46,10 +46,10 @@ class Graph:
 
     @functools.cached_property
     def digest(self) -> str:
-        """Leaves out the device, which is another in each process, and the
-        tracer's names, which count the dead nodes too."""
+        """Leaves out the device and the cache, which may differ between processes,
+        and the tracer's names, which count the dead nodes too."""
         graph = self.model.graph
-        parts: list[Any] = [repr(self.flags)]
+        parts: list[Any] = [repr({**self.flags, "cache_dir": None})]
         numbers: dict[ir.Value | None, int] = {None: -1}
         for value in (*graph.inputs, *graph.initializers.values()):
             numbers[value] = len(numbers)

@@ -24,6 +24,7 @@ import torch
 from torch import Tensor, distributed, nn
 
 from ..errors import InputError
+from ..lines import Routine
 from ..workers.walker import ABSENT
 from .calls import Call
 from .context import warn
@@ -162,6 +163,9 @@ class Team:
             raise InputError(text)
         if self._options.has_plan:
             warn(f"each process compiles its own calls, since {text}")
+        elif self._group.rank() == 0:
+            line = f"plan      {self.name} communicates, since {cause}"
+            self._options.say(Routine(line))
         self.has_given_up = True
 
     def takes_call(self, module: nn.Module) -> bool:
@@ -179,19 +183,22 @@ class Team:
                 f"ranks= is {ranks}, but each of {self.name}'s {size} "
                 "processes is one rank; leave ranks= out"
             )
-        backend = distributed.get_backend(self._group)
+        backend = distributed.get_backend_config(self._group)
         is_on_gpus = self._device.type == "cuda"
-        if not is_on_gpus and "gloo" not in backend:
+        if not is_on_gpus and "cpu:gloo" not in backend:
             return self.give_up(f"their backend is {backend}, expected gloo")
         if obstacle := self._obstacle(module):
             return self.give_up(obstacle)
+        weights = self._bytes_to_send(module)
+        if not options.has_plan and weights < _FEWEST_BYTES:
+            return self.give_up("a plan would save little traffic")
         # A script that has chosen another backend may have no working NCCL.
-        if not options.has_plan and (
-            self._bytes_to_send(module) < _FEWEST_BYTES
-            or (is_on_gpus and "nccl" not in backend)
-        ):
-            return self.give_up("")
+        if not options.has_plan and is_on_gpus and "cuda:nccl" not in backend:
+            return self.give_up(f"their backend is {backend}, expected nccl")
         self.peers = Peers(self._group, self._device)
+        asked = options.plan, {**options.flags, "cache_dir": None}
+        if not self.peers.agree("the first call", asked)[0]:
+            return self.give_up("their options differ")
         self._flags = {**options.plan, "ranks": size, "batch": size}
         if is_on_gpus:
             own = torch.cuda.get_device_capability(self._device)
@@ -201,11 +208,9 @@ class Team:
         if "machine" not in options.plan:
             machine = measure(self.peers)
             self._machine = machine.text
-            self.has_given_up = not (
-                options.has_plan
-                or machine.is_unequal
-                or self._is_slow(machine, self._bytes_to_send(module))
-            )
+            is_slow = machine.is_unequal or self._is_slow(machine, weights)
+            if not options.has_plan and not is_slow:
+                self.give_up("the links are fast and the devices alike")
 
     def graph_of(self, recording: Recording, own: Graph) -> Graph:
         """Maps the graph of this process's call over all processes."""
@@ -247,7 +252,10 @@ class Team:
         is_agreed, seed = self.peers.agree("a forward pass", opinion, seed)
         if is_agreed and isinstance(found, str):
             self.give_up(found)
-        elif is_agreed and found and self._prove(variant, call, prepare):
+            return ABSENT
+        if is_agreed and found:
+            if not self._prove(variant, call, prepare):
+                return ABSENT
             with contextlib.suppress(BrokenAssumptionError):
                 result = variant.run(
                     call, self._execution_of(variant, call, seed)
@@ -256,7 +264,7 @@ class Team:
                 return result
         self._misses += 1
         if self._misses >= _MOST_MISSES and not self._options.has_plan:
-            self.has_given_up = True
+            self.give_up("the processes' calls differ, or accumulate")
         return ABSENT
 
     def _prove(

@@ -10,6 +10,7 @@ import torch
 
 from .. import driver, targets
 from ..errors import InputError
+from ..lines import Routine
 from .calls import Settings
 
 # `compile` takes these groups of the options of `partita train`, and _FURTHER.
@@ -136,6 +137,10 @@ class Options:
             flags,
             plan,
         )
+
+    def say(self, line: str) -> None:
+        if line and not (isinstance(line, Routine) and self.is_quiet):
+            print(line, flush=True)
 
     def require_device(self, device: torch.device) -> None:
         if self.target not in (None, device.type):

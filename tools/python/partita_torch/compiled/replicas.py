@@ -136,7 +136,10 @@ class Replicas(Team):
             gradient.copy_(self.peers.add_up(share))
         # DDP alone is faster if most gradients travel twice.
         sent, whole = (sum(x.nbytes for x in each) for each in (rest, weights))
-        self.has_given_up |= 2 * sent > whole and not self._options.has_plan
+        if 2 * sent > whole and not (
+            self._options.has_plan or self.has_given_up
+        ):
+            self.give_up("most gradients have parts from outside one call")
 
 
 class _ReplicaExecution(JointExecution):
