@@ -24,6 +24,8 @@ from own_loops import (
     regression,
 )
 from partita_torch import InputError
+from partita_torch.compiled import machine
+from partita_torch.compiled.peers import Peers
 from torch import distributed, nn, optim
 from torch.distributed.device_mesh import init_device_mesh
 from torch.distributed.fsdp import MixedPrecisionPolicy, fully_shard
@@ -102,6 +104,21 @@ def searched():
 
     agrees(script, search=None)
     assert seen[0] == [False] * 3, seen
+
+
+def measured():
+    """Noise leaves the machine as the last run has found it, and a slow link does not."""
+    peers = Peers(distributed.group.WORLD, torch.device("cpu"))
+
+    def after(seconds):
+        with mock.patch.object(machine, "_fastest", return_value=seconds):
+            return machine.measure(peers, "cache")
+
+    # These two lie on either side of a power of two.
+    first = after(2**-7.6)
+    assert after(2**-7.4) == first and not first.is_unequal
+    assert after(2**-5.6).bytes_per_second == first.bytes_per_second / 4
+    assert after(2**-8 * (1 + 3 * peers.rank)).is_unequal
 
 
 def derivatives():
@@ -267,12 +284,11 @@ def unequal():
     figures = {"memory": "8 GB", "bandwidth": "1000 GB/s"}
     groups = [{"kind": f"cpu {x}", "flops": x} | figures for x in rates]
     link = {"bandwidth": "1000 GB/s", "latency": "0.01 us"}
-    file, machine = (
-        Path("machine.json"),
-        {"groups": groups, "links": {"between": link}},
-    )
+    file = Path("machine.json")
     if distributed.get_rank() == 0:
-        file.write_text(json.dumps(machine))
+        file.write_text(
+            json.dumps({"groups": groups, "links": {"between": link}})
+        )
     distributed.barrier()
     memories = []
 

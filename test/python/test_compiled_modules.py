@@ -429,3 +429,12 @@ def test_trainer_and_lightning_resume():
         torch.save(module.state_dict(), io.BytesIO())
 
     assert follows(Regression, script) == 1
+
+
+@full
+def test_gradients_have_the_strides_of_their_weights():
+    module = nn.Sequential(nn.Conv2d(3, 4, 3), nn.Conv2d(4, 2, 1))
+    module = compiled(module.to(memory_format=torch.channels_last))
+    weights = [*module.parameters()]
+    found = torch.autograd.grad(module(torch.randn(2, 3, 5, 5)).sum(), weights)
+    assert [x.stride() for x in found] == [x.stride() for x in weights]

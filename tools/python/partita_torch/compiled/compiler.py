@@ -123,6 +123,9 @@ class Compiler:
         known = self._known.get(module) or self._known.setdefault(
             module, Known()
         )
+        if not known.traces and module in self._teams:
+            is_shared = self._teams[module][1].functions
+            known.cause = "this call is not shared" if is_shared else ""
         is_repeated = current_graph_task() >= 0
         broken: list[Variant] = []
         while True:

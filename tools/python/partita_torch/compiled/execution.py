@@ -208,7 +208,12 @@ class Execution:
             # The compiler knows that a step function has the derivative 0.
             if gradient is None:
                 return torch.zeros_like(operand)
-            return shaped_like(gradient, operand).to(operand.device)
+            gradient = shaped_like(gradient, operand).to(operand.device)
+            # Autograd and DDP expect a weight's strides, as of channels_last.
+            is_weight = index >= recording.first_slot
+            if is_weight and gradient.stride() != operand.stride():
+                return torch.empty_like(operand).copy_(gradient)
+            return gradient
 
         return [
             gradient_of(i) if i in reached else None for i in variant.trained

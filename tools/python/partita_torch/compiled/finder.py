@@ -184,7 +184,7 @@ class Finder:
         has_objects = not all(map(nests.is_collection, call.flat.containers))
         if known.is_full or (has_objects and not call.settings.has_gradients):
             return Way.IN_PYTORCH, None
-        known.began, known.cause = time.monotonic(), ""
+        known.began = time.monotonic()
         if known.variants:
             difference = known.variants[0].difference(call) or Difference(
                 None, "its values take another branch"

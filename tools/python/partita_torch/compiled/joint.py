@@ -165,7 +165,7 @@ class Team:
             warn(f"each process compiles its own calls, since {text}")
         elif self._group.rank() == 0:
             line = f"plan      {self.name} communicates, since {cause}"
-            self._options.say(Routine(line))
+            self._options.say_once(Routine(line))
         self.has_given_up = True
 
     def takes_call(self, module: nn.Module) -> bool:
@@ -206,7 +206,7 @@ class Team:
             names = ",".join(f"sm_{a}{b}" for a, b in kinds)
             self._flags["arch"] = options.flags.get("arch", names)
         if "machine" not in options.plan:
-            machine = measure(self.peers)
+            machine = measure(self.peers, options.cache_dir)
             self._machine = machine.text
             is_slow = machine.is_unequal or self._is_slow(machine, weights)
             if not options.has_plan and not is_slow:

@@ -6,10 +6,12 @@ Each process becomes a node of its own, and all links get the rate of the group'
 all-reduce. That is the rate of the slowest link, so a plan never counts on more.
 """
 
+import contextlib
 import json
 import math
 import os
 import re
+import socket
 import time
 import zlib
 from collections.abc import Callable
@@ -18,6 +20,8 @@ from typing import Any, NamedTuple
 
 import torch
 
+from ..cache_notes import CacheNote
+from ..digests import digest_of
 from .peers import Peers
 
 _ROUNDS = 3
@@ -26,6 +30,8 @@ _PROBE_SECONDS, _LARGEST_SIDE = 2e-3, 8192
 _LINK_PROBE_BYTES = {"cpu": 1 << 21, "cuda": 1 << 25}
 # These are the operations in the time that one byte of memory takes to move.
 _FLOPS_PER_BYTE = {"cpu": 8, "cuda": 32}
+# Runs may differ by these factors in the two rates, the latency and the bandwidth.
+_NOISE = 1.4, 1.4, 16, 2
 
 
 class Machine(NamedTuple):
@@ -76,16 +82,36 @@ def _relative(rates: tuple[float, ...]) -> list[float]:
     return [_rounded(max(rates)) * _rounded(x / max(rates)) for x in rates]
 
 
-def measure(peers: Peers) -> Machine:
+def _steadied(own: list[float], key: object, cache: str | None) -> list[float]:
+    """Returns an earlier run's figures if these differ little from them.
+
+    Noise would otherwise change the machine, and the next run would not find
+    its function in the cache.
+    """
+    note = CacheNote(cache, ".processes", digest_of([repr(key)]))
+    with contextlib.suppress(ValueError):
+        earlier = list(map(float, note.read().split()))
+        ratios = [a / b for a, b in zip(earlier, own, strict=True)]
+        pairs = zip(ratios, _NOISE, strict=True)
+        if all(1 / noise < x < noise for x, noise in pairs):
+            return earlier
+    note.remember(" ".join(map(repr, own)))
+    return own
+
+
+def measure(peers: Peers, cache: str | None) -> Machine:
     """All processes get the same result."""
     device = peers.device
     size = _LINK_PROBE_BYTES[device.type]
     probe = torch.zeros(size // 4, dtype=torch.float32, device=device)
+    kind, memory, *rates = _figures_of(device)
     own = [
-        *_figures_of(device),
+        *rates,
         _fastest(device, lambda: peers.add_up(probe[:1])),
         _fastest(device, lambda: peers.add_up(probe)),
     ]
+    place = socket.gethostname(), peers.rank, peers.size, kind, memory
+    own = [kind, memory, *_steadied(own, place, cache)]
     found = zip(*peers.gather(own, torch.float64), strict=True)
     kinds, memories, flops, half_flops, latencies, transfers = found
     groups: list[dict[str, Any]] = []

@@ -99,6 +99,7 @@ class Options:
     flags: Mapping[str, Any]
     # These flags say how to divide the module among ranks.
     plan: Mapping[str, Any]
+    _said: set[str] = dataclasses.field(default_factory=set)
 
     @classmethod
     def of(
@@ -141,6 +142,12 @@ class Options:
     def say(self, line: str) -> None:
         if line and not (isinstance(line, Routine) and self.is_quiet):
             print(line, flush=True)
+
+    def say_once(self, line: str) -> None:
+        """Many equal blocks of a model would each have the same to say."""
+        if line not in self._said:
+            self._said.add(line)
+            self.say(line)
 
     def require_device(self, device: torch.device) -> None:
         if self.target not in (None, device.type):
