@@ -121,6 +121,8 @@ def add_options(parser):
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--compile", action="store_true",
                         help="also run DDP's script with partita_torch.compile")
+    parser.add_argument("--fsdp", action="store_true",
+                        help="let that script use fully_shard in place of DDP")
     parser.add_argument("--rows", nargs="+", metavar="NAME",
                         choices=[name for name, _, _ in CONFIGURATIONS],
                         help="only these of the usual list: %(choices)s")
@@ -258,7 +260,7 @@ class Ddp(Side):
                 os.environ, RANK=str(rank), WORLD_SIZE=str(hosts),
                 MASTER_ADDR=cluster.address(0), MASTER_PORT=str(PORT),
                 GLOO_SOCKET_IFNAME="eth0", OMP_NUM_THREADS="1",
-                **self.variables(bench))
+                SHARDS="1" if bench.arguments.fsdp else "", **self.variables(bench))
             children.append(cluster.start(
                 rank, [*bench.prefix(rank), sys.executable, str(DDP),
                        *map(str, words)],
@@ -343,7 +345,8 @@ class Bench:
         if not self.arguments.without_pytorch:
             if self.arguments.compile:
                 sides.append(CompiledDdp("partita_torch.compile"))
-            sides.append(Ddp("PyTorch DDP", "reduced"))
+            sides.append(Ddp("PyTorch FSDP") if self.arguments.fsdp
+                         else Ddp("PyTorch DDP", "reduced"))
         return sides, refused
 
     def run_alone(self, cluster):
@@ -379,7 +382,7 @@ class Bench:
               "bytes on the wire beside those predicted by the cost table")
         print(f"  {'configuration':<24}{'step ms':>10}  {'range':<18}"
               f"{'samples/s':>10}{'MB sent':>10}{'predicted':>11}{'ratio':>7}"
-              f"{'/ computation':>15}{'DDP / this':>12}")
+              f"{'/ computation':>15}{'peer / this':>12}")
         results = []
         for side in sides:
             predicted = side.rule and cluster_nets.predicted_bytes(

@@ -9,7 +9,7 @@
 Started once per host by `bench cluster`, which gives RANK, WORLD_SIZE,
 MASTER_ADDR, MASTER_PORT and GLOO_SOCKET_IFNAME. Rank 0 writes a JSON line per
 step and evaluation, as the programs of Partita do. With COMPILES=1, the wrapper
-goes through partita_torch.compile.
+goes through partita_torch.compile. With SHARDS=1, it is fully_shard.
 
 usage: ddp.py NET DATA BATCH STEPS OPTIMIZER LR METRICS [TEST-DATA EVAL-EVERY]
 """
@@ -50,14 +50,27 @@ def evaluate(module, data, rank, ranks):
     return (total[0] / total[1]).item()
 
 
+def sharded(module: torch.nn.Module) -> torch.nn.Module:
+    """Each child, or each element of a list of them, is a unit of FSDP."""
+    from torch.distributed.fsdp import fully_shard
+
+    for child in module.children():
+        is_list = isinstance(child, torch.nn.ModuleList)
+        for unit in child if is_list else [child]:
+            if list(unit.parameters()):
+                fully_shard(unit)
+    return fully_shard(module)
+
+
 def main(net, data, batch, steps, optimizer, rate, metrics, test=None, every=0):
     batch, steps = int(batch), int(steps)
     torch.set_num_threads(1)
     rank, ranks = int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"])
     distributed.init_process_group("gloo")
     x, y = load(data)
-    module = torch.nn.parallel.DistributedDataParallel(
-        cluster_nets.build(net))
+    wrap = (sharded if os.environ.get("SHARDS")
+            else torch.nn.parallel.DistributedDataParallel)
+    module = wrap(cluster_nets.build(net))
     if os.environ.get("COMPILES"):
         import partita_torch
         module = partita_torch.compile(module)
