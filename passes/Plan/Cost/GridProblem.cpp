@@ -465,8 +465,10 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
   SyncCost made{factors.seconds * work->extraMatmuls, update, update};
   // A function has no update.
   if (graph.callerLayout) {
-    made.update = 0;
-    made.overlapped =
+    made.update = made.overlapped = 0;
+    // Only rows travel layer by layer, and so behind the computation.
+    (graph.callerLayout == nn::CallerLayout::rows ? made.overlapped
+                                                  : made.serial) +=
         secondsForCaller(cost, *graph.callerLayout, cost.layout(gradient),
                          bytes, definition.reducesGradient());
   }
