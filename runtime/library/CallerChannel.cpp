@@ -21,6 +21,10 @@ public:
       : caller(caller), members(std::move(members)), round(round),
         failure(failure) {}
 
+  /// Each message costs calls of the caller's code, which may be Python.
+  std::int64_t segmentBytes(bool /*crossesNodes*/) const override {
+    return 512 << 10;
+  }
   void receive(Requests &requests, const Message &message,
                MessageKind kind) override {
     begin(caller.receive, "receive", requests, message, kind);

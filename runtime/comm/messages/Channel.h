@@ -30,12 +30,6 @@ struct Message {
   std::int64_t bytes;
 };
 
-/// Bytes of a segment. Between nodes, that is just below what MPI sends over
-/// TCP without asking the receiver first (64 KB in Open MPI), so that no answer
-/// is waited for. Inside a node, it fits into the cache several times.
-constexpr std::int64_t kSegmentBetweenNodes = 48 << 10,
-                       kSegmentInsideNode = 256 << 10;
-
 /// A lane has the messages that go to one rank, or come from it, in their
 /// order.
 struct Lane {
@@ -57,6 +51,13 @@ public:
 
   virtual ~Channel() = default;
 
+  /// Returns the bytes of a segment. Between nodes, that is just below what MPI
+  /// sends over TCP without asking the receiver first (64 KB in Open MPI), so
+  /// that no answer is waited for. Inside a node, it fits into the cache
+  /// several times.
+  virtual std::int64_t segmentBytes(bool crossesNodes) const {
+    return crossesNodes ? 48 << 10 : 256 << 10;
+  }
   /// These begin to receive or send. An empty message is none.
   virtual void receive(Requests &requests, const Message &message,
                        MessageKind kind) = 0;

@@ -54,8 +54,7 @@ private:
           byPeer[each.peer].push_back({each.peer, each.data, each.bytes()});
       for (auto &[peer, list] : byPeer)
         lanes.push_back({sends,
-                         nodeOf[peer] == nodeOf[rank()] ? kSegmentInsideNode
-                                                        : kSegmentBetweenNodes,
+                         channel->segmentBytes(nodeOf[peer] != nodeOf[rank()]),
                          std::move(list)});
     }
     channel->stream(std::move(lanes), [this] { noteProgress(); });

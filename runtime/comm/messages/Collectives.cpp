@@ -79,9 +79,8 @@ std::vector<int> Collectives::everybody() const {
 }
 
 std::int64_t Collectives::segmentElements(const Elements &elements) const {
-  std::int64_t bytes =
-      nodes.count() > 1 ? kSegmentBetweenNodes : kSegmentInsideNode;
-  return bytes / static_cast<std::int64_t>(sizeOf(elements.type));
+  return channel.segmentBytes(/*crossesNodes=*/nodes.count() > 1) /
+         static_cast<std::int64_t>(sizeOf(elements.type));
 }
 
 char *Collectives::scratchOf(std::int64_t bytes) {
