@@ -90,7 +90,7 @@ def tensor_parallel():
 
 
 def searched():
-    """The gradients are large enough for a plan, which nobody has asked for."""
+    """The link is slow enough for a plan, which nobody has asked for."""
     seen = []
 
     def script(decorate):
@@ -102,8 +102,11 @@ def searched():
         step = decorate(regression(model, optim.SGD(model.parameters(), 1e-3)))
         return [step(*x) for x in own_batches()], model
 
-    agrees(script, search=None)
-    assert seen[0] == [False] * 3, seen
+    # The probe of the links has 2 MB.
+    for seconds, is_averaged_by_ddp in (2e-2, False), (2e-3, True):
+        with mock.patch.object(machine, "_fastest", return_value=seconds):
+            agrees(script, search=None)
+        assert seen[0] == [is_averaged_by_ddp] * 3, seen
 
 
 def measured():

@@ -335,8 +335,7 @@ void Supervisor::provideProgram(const Placement &placement) {
     int code = compiler.wait(throwIfInterrupted);
     throwIfInterrupted();
     if (code != kSuccess)
-      throw Error("the compiler failed with exit code " +
-                  std::to_string(code) +
+      throw Error("the compiler failed with exit code " + std::to_string(code) +
                   findShortagesHere(directory, /*forGpus=*/false));
     compileSeconds = secondsSince(before);
   };

@@ -26,13 +26,14 @@ from torch import Tensor, distributed, nn
 from ..errors import InputError
 from ..lines import Routine
 from ..workers.walker import ABSENT
+from . import structure
 from .calls import Call
 from .context import warn
 from .draws import draw_seed
 from .execution import Execution, Gradients
 from .function import Graph
 from .library import BrokenAssumptionError
-from .machine import Machine, measure
+from .machine import measure
 from .options import Options
 from .peers import NUMBER_BITS, Peers
 from .recording import ROWS, Recording, output_name
@@ -96,6 +97,8 @@ class Team:
     name: str
     # This is the value of --weights-layout.
     weights_layout: str
+    # From this many bytes per second, the wrapper's own communication is as good.
+    fast_link: float
     # True if the weights that `presenting` shows have no values.
     is_hollow = False
 
@@ -130,9 +133,6 @@ class Team:
         self, variant: Variant, call: Call, seed: int
     ) -> JointExecution:
         raise NotImplementedError
-
-    def _is_slow(self, machine: Machine, size: int) -> bool:
-        return 2 * size / machine.bytes_per_second > _WORTHWHILE_SECONDS
 
     def suits(self, module: nn.Module) -> bool:
         """Unlike `_is_ready`, this may differ between the processes."""
@@ -192,6 +192,8 @@ class Team:
         weights = self._bytes_to_send(module)
         if not options.has_plan and weights < _FEWEST_BYTES:
             return self.give_up("a plan would save little traffic")
+        if not options.has_plan and structure.has_normalized_filters(module):
+            return self.give_up("a shared plan would slow down the batch norms")
         # A script that has chosen another backend may have no working NCCL.
         if not options.has_plan and is_on_gpus and "cuda:nccl" not in backend:
             return self.give_up(f"their backend is {backend}, expected nccl")
@@ -208,8 +210,11 @@ class Team:
         if "machine" not in options.plan:
             machine = measure(self.peers, options.cache_dir)
             self._machine = machine.text
-            is_slow = machine.is_unequal or self._is_slow(machine, weights)
-            if not options.has_plan and not is_slow:
+            rate = machine.bytes_per_second
+            is_slow = rate < min(
+                self.fast_link, 2 * weights / _WORTHWHILE_SECONDS
+            )
+            if not (options.has_plan or machine.is_unequal or is_slow):
                 self.give_up("the links are fast and the devices alike")
 
     def graph_of(self, recording: Recording, own: Graph) -> Graph:

@@ -24,7 +24,7 @@ from ..cache_notes import CacheNote
 from ..digests import digest_of
 from .peers import Peers
 
-_ROUNDS = 3
+_ROUNDS, _TURNS = 5, 8
 # A probe grows until it takes this long, which hides the cost of its launch.
 _PROBE_SECONDS, _LARGEST_SIDE = 2e-3, 8192
 _LINK_PROBE_BYTES = {"cpu": 1 << 21, "cuda": 1 << 25}
@@ -104,22 +104,32 @@ def measure(peers: Peers, cache: str | None) -> Machine:
     device = peers.device
     size = _LINK_PROBE_BYTES[device.type]
     probe = torch.zeros(size // 4, dtype=torch.float32, device=device)
-    kind, memory, *rates = _figures_of(device)
+    # Neighbours that share a core would make each other look slow.
+    for turn in range(min(peers.size, _TURNS)):
+        peers.all("a measurement", True)
+        if peers.rank % _TURNS == turn:
+            kind, memory, *rates = _figures_of(device)
+    peers.all("a measurement", True)
     own = [
         *rates,
         _fastest(device, lambda: peers.add_up(probe[:1])),
         _fastest(device, lambda: peers.add_up(probe)),
     ]
     place = socket.gethostname(), peers.rank, peers.size, kind, memory
-    own = [kind, memory, *_steadied(own, place, cache)]
+    own = [torch.get_num_threads(), kind, memory, *_steadied(own, place, cache)]
     found = zip(*peers.gather(own, torch.float64), strict=True)
-    kinds, memories, flops, half_flops, latencies, transfers = found
+    counts, kinds, memories, flops, half_flops, latencies, transfers = found
     groups: list[dict[str, Any]] = []
-    for kind, memory, speed, half_speed in zip(
-        kinds, memories, _relative(flops), _relative(half_flops), strict=True
+    for threads, kind, memory, speed, half_speed in zip(
+        counts,
+        kinds,
+        memories,
+        _relative(flops),
+        _relative(half_flops),
+        strict=True,
     ):
         # Kinds of other names are known to round differently.
-        group = {
+        group: dict[str, Any] = {
             "kind": f"cpu {kind:.0f} {speed:.0f}",
             "flops": f"{speed / 1e9} G",
             "bandwidth": f"{speed / _FLOPS_PER_BYTE[device.type]:.0f} B/s",
@@ -128,6 +138,9 @@ def measure(peers: Peers, cache: str | None) -> Machine:
         if device.type == "cuda":
             group["kind"] = f"gpu {speed:.0f} (sm_{kind:.0f})"
             group["half_flops"] = f"{half_speed / 1e9} G"
+        else:
+            # With these, the search knows that sending takes the cores' time.
+            group["cores"] = group["threads"] = int(threads)
         groups.append(group)
     # A ring's all-reduce takes this many steps, each with a process's share.
     steps = 2 * (peers.size - 1)

@@ -8,6 +8,7 @@ result, such as that of a weight with a penalty. Averaging twice does no harm.
 """
 
 import contextlib
+import math
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -39,6 +40,8 @@ class Replicas(Team):
     ) -> None:
         super().__init__(wrapper.process_group, wrapper.device, options)
         self.wrapper: Callable[[], Any] = weakref.ref(wrapper)
+        # A CPU that sends faster than this has no time left to overlap with.
+        self.fast_link = 4e8 if wrapper.device.type == "cpu" else math.inf
         # This is set from the wrapper's call until its module's.
         self._expects_call = False
         self._is_joint = False

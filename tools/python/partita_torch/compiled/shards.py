@@ -26,14 +26,10 @@ from .dry_run import Slot, with_stand_ins
 from .execution import Gradients
 from .function import Graph
 from .joint import JointExecution, Team
-from .machine import Machine
 from .options import Options
 from .recording import Recording
 from .structure import is_sharded
 from .variant import Variant
-
-# Above this many bytes per second, FSDP hides its traffic well by prefetching.
-_FAST_LINK = 4e9
 
 
 def is_sharded_root(layer: nn.Module) -> bool:
@@ -86,6 +82,8 @@ def _plain_hooks(layer: nn.Module) -> Iterator[tuple[Slot, Any]]:
 
 class Shards(Team):
     name, weights_layout, is_hollow = "FSDP", "rows", True
+    # On such links, FSDP hides its traffic well by prefetching.
+    fast_link = 4e9
 
     def __init__(self, root: nn.Module, options: Options) -> None:
         first = _groups_of(root)[0]
@@ -126,10 +124,6 @@ class Shards(Team):
             for group in _groups_of(module)
             for x in group.fsdp_params
         )
-
-    def _is_slow(self, machine: Machine, size: int) -> bool:
-        is_fast = machine.bytes_per_second > _FAST_LINK
-        return not is_fast and super()._is_slow(machine, size)
 
     def _is_ready(self, module: nn.Module) -> bool:
         return torch.is_grad_enabled() and all(

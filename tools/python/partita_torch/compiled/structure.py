@@ -9,6 +9,8 @@ from typing import Any
 import torch
 from torch import nn
 
+from ..exporting.torch_internals import BatchNorm
+
 # The `forward` of these packages' wrappers communicates, or calls the loop.
 _WRAPPERS = (
     "torch.nn.parallel.",
@@ -27,6 +29,19 @@ def has_products(module: nn.Module) -> bool:
         for layer in module.modules()
         if not isinstance(layer, _TABLES)
         for each in layer._parameters.values()
+    )
+
+
+def has_normalized_filters(module: nn.Module) -> bool:
+    """True if most weights are filters of convolutions, and batch norms train.
+
+    Such gradients have no small factors, and there is little else to gain.
+    """
+    filters = sum(
+        x.numel() if x.dim() > 2 else -x.numel() for x in module.parameters()
+    )
+    return filters > 0 and any(
+        isinstance(x, BatchNorm) and x.training for x in module.modules()
     )
 
 
