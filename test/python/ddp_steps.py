@@ -195,6 +195,21 @@ def other_outputs():
     agrees(script, sync="all_reduce")
 
 
+def mixed_calls():
+    """One loss has a shared call, and one whose gradients DDP averages in place."""
+
+    def script(decorate):
+        model = DistributedDataParallel(network(), gradient_as_bucket_view=True)
+        forward = decorate(model.__call__)
+        optimizer = optim.SGD(model.parameters(), 0.1)
+        for i, (x, _) in enumerate(own_batches(6)):
+            both = [x, x[: 2 + distributed.get_rank()]][:: -1 if i % 2 else 1]
+            descend(optimizer, sum(forward(x).square().mean() for x in both))
+        return model
+
+    agrees(script, sync="all_reduce")
+
+
 def sharded_network(**policy):
     """Five rows divide unevenly, and three processes leave one without rows."""
     model = Net(
@@ -262,6 +277,26 @@ def sharded_in_bf16():
 
     (step,) = agrees(script, 2e-2, sync="all_reduce")
     assert step.compilations == 1
+
+
+def late_divide_factor():
+    """A factor that comes later leaves the further calls to FSDP."""
+
+    def script(decorate):
+        model = fully_shard(network())
+        forward, (x, _) = decorate(model.__call__), own_batches()[0]
+        forward(x).sum().backward()
+        model.set_force_sum_reduction_for_comms(True)
+        model.set_gradient_divide_factor(8.0)
+        forward(x).sum().backward()
+        return [x.grad.full_tensor() for x in model.parameters()]
+
+    agrees(script, sync="all_reduce")
+    model = compiled(fully_shard(network()), sync="all_reduce")
+    loss = model(own_batches()[0][0]).sum()
+    model.set_gradient_divide_factor(8.0)
+    with pytest.raises(InputError, match="since the forward pass"):
+        loss.backward()
 
 
 def sharded_units():
@@ -348,6 +383,8 @@ def on_gpus():
             )
             assert step.compilations == 1
     assert seen == [False, True] * 2
+    in_fp16 = dict(precision="fp16", sync="all_reduce", threads=None)
+    agrees(functools.partial(script, wrap=replicate), 1e-2, **in_fp16)
 
 
 def refusals():

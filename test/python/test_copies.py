@@ -48,7 +48,8 @@ def test_ddp_script(cases, monkeypatch):
                 ("tensor_parallel batch_norm own_buffers unequal", 3),
                 ("sharded sharded_tensor_parallel sharded_units", 3),
                 ("searched derivatives adversarial other_outputs", 2),
-                ("measured sharded_in_bf16 refusals", 2),
+                ("measured mixed_calls late_divide_factor", 2),
+                ("sharded_in_bf16 refusals", 2),
             ]
         ),
     ],

@@ -14,6 +14,7 @@ shapes, each runs its own functions and the wrapper communicates as usual.
 replicas.py has what is particular to DDP, and shards.py has that for FSDP.
 """
 
+import abc
 import contextlib
 import dataclasses
 import math
@@ -79,18 +80,23 @@ class JointExecution(Execution):
         """The function adds the processes' gradients of a weight.
 
         Dividing the outputs' gradients makes that the mean, and saves a pass
-        over all weights. An input's gradient is then multiplied again.
+        over all weights. An input's gradient is then multiplied again. In fp16,
+        the smaller gradients could underflow, so the sums are divided.
         """
         size, first_slot = self._peers.size, self.recording.first_slot
-        divided = [x if x is None else x / size for x in incoming]
-        gradients = super().backward(saved, divided)
+        divides_first = self.variant.graph.flags["precision"] != "fp16"
+        if divides_first:
+            incoming = [x if x is None else x / size for x in incoming]
+        gradients = super().backward(saved, incoming)
         for index, each in zip(self.variant.trained, gradients, strict=True):
-            if each is not None and index < first_slot:
+            if each is not None and divides_first and index < first_slot:
                 each.mul_(size)
+            elif each is not None and not divides_first and index >= first_slot:
+                each.div_(size)
         return gradients
 
 
-class Team:
+class Team(abc.ABC):
     """The processes of one wrapper. All of them call its methods in step."""
 
     # This names the wrapper in messages.
@@ -117,22 +123,23 @@ class Team:
 
     # What differs between the wrappers.
 
+    @abc.abstractmethod
     def _obstacle(self, module: nn.Module) -> str:
         """Returns why the wrapper has to communicate by itself, or nothing."""
-        raise NotImplementedError
 
+    @abc.abstractmethod
     def _bytes_to_send(self, module: nn.Module) -> int:
         """Returns the bytes of weights whose traffic a plan could shorten."""
-        raise NotImplementedError
 
+    @abc.abstractmethod
     def _is_ready(self, module: nn.Module) -> bool:
         """False if this call needs the wrapper, as while it accumulates."""
-        raise NotImplementedError
 
+    @abc.abstractmethod
     def _execution_of(
         self, variant: Variant, call: Call, seed: int
     ) -> JointExecution:
-        raise NotImplementedError
+        """Returns an execution that also keeps the wrapper in order."""
 
     def suits(self, module: nn.Module) -> bool:
         """Unlike `_is_ready`, this may differ between the processes."""

@@ -109,7 +109,9 @@ class Replicas(Team):
     def begin_backward(self) -> None:
         if self._task != (task := current_graph_task()):
             self._task, self._means = task, {}
-            Variable._execution_engine.queue_callback(self._end_backward)
+            # DDP may be averaging for another call, and its callback must be first.
+            queue = Variable._execution_engine.queue_callback
+            queue(lambda: queue(self._end_backward))
 
     def note_means(self, gradients: Sequence[Tensor]) -> None:
         self._means |= {

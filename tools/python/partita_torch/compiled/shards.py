@@ -31,6 +31,8 @@ from .recording import Recording
 from .structure import is_sharded
 from .variant import Variant
 
+_OWN_RULE = "has a divide factor or another rule for the gradients"
+
 
 def is_sharded_root(layer: nn.Module) -> bool:
     return is_sharded(layer) and bool(layer._get_fsdp_state()._is_root)
@@ -47,6 +49,16 @@ def _groups_of(module: nn.Module) -> list[Any]:
         or [state._fsdp_param_group]
         if group
     ]
+
+
+def _has_own_rule(module: nn.Module) -> bool:
+    """A script may set these at any time, as to the tokens of each step."""
+    return any(
+        x.gradient_divide_factor
+        or x._all_reduce_hook
+        or vars(x).get("reduce_scatter_unused_params")
+        for x in _groups_of(module)
+    )
 
 
 def _cast(dtype: torch.dtype | None, values: Any) -> Any:
@@ -95,8 +107,9 @@ class Shards(Team):
         self._sharded: dict[int, Any] = {}
 
     def _obstacle(self, module: nn.Module) -> str:
-        groups = _groups_of(module)
-        weights = [x.sharded_param for g in groups for x in g.fsdp_params]
+        weights = [
+            x.sharded_param for g in _groups_of(module) for x in g.fsdp_params
+        ]
         obstacles = {
             "divides some weights otherwise than by rows, or on several axes": any(
                 x.device_mesh != self._mesh
@@ -111,9 +124,7 @@ class Shards(Team):
                 type(x._local_tensor) is not Tensor for x in weights
             ),
             "ignores some weights": len(weights) != len([*module.parameters()]),
-            "has a divide factor or a hook for the gradients": any(
-                x.gradient_divide_factor or x._all_reduce_hook for x in groups
-            ),
+            _OWN_RULE: _has_own_rule(module),
         }
         return next((f"FSDP {k}" for k, x in obstacles.items() if x), "")
 
@@ -129,6 +140,9 @@ class Shards(Team):
         return torch.is_grad_enabled() and all(
             x.reduce_grads for x in _groups_of(module)
         )
+
+    def suits(self, module: nn.Module) -> bool:
+        return not _has_own_rule(module)
 
     def _hollow_for(self, index: int, weight: Any) -> Tensor:
         sharded = weight.sharded_param
@@ -186,6 +200,16 @@ class Shards(Team):
 
 
 class _ShardExecution(JointExecution):
+    def backward(
+        self, saved: Sequence[Tensor], incoming: Sequence[Tensor | None]
+    ) -> Gradients:
+        if _has_own_rule(self._module):
+            raise InputError(
+                f"FSDP {_OWN_RULE} since the forward pass, which the processes "
+                "have taken under a shared plan; set that before the call"
+            )
+        return super().backward(saved, incoming)
+
     def differentiate_eagerly(
         self, incoming: Sequence[Tensor | None]
     ) -> Gradients:
