@@ -161,16 +161,13 @@ def batch_norm(**settings):
     def script(decorate):
         model = DistributedDataParallel(network(norm=True), **settings)
         seen[:] = [counting_buckets(model)]
-        step = decorate(regression(model, optim.SGD(model.parameters(), 0.1)))
+        call = decorate(lambda function, *args: function(*args))
+        step = regression(model, optim.SGD(model.parameters(), 0.1))
         data = own_batches(rows=6)
-        losses = [step(*batch) for batch in data]
+        losses = [call(step, *batch) for batch in data]
         with torch.no_grad():
-            alone = decorate(model.module.eval().__call__)
-            return (
-                losses,
-                model,
-                alone(data[0][0]) if distributed.get_rank() else 0,
-            )
+            alone, rank = model.module.eval(), distributed.get_rank()
+            return losses, model, call(alone, data[0][0]) if rank else 0
 
     agrees(script, grid=f"{distributed.get_world_size()}:model")
     assert seen[0] == [False] * 3, seen

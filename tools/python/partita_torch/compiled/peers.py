@@ -108,13 +108,14 @@ class Peers:
         # The last process to arrive adds for all, so the store's load is linear.
         store, number = self._group.get_group_store(), next(self._rounds)
         key, last_key = (f"{self._prefix}/{x}" for x in (number, number - 1))
-        store.append(f"{key}/parts", f"{json.dumps(own)}\n")
+        store.set(f"{key}/{self.rank}", json.dumps(own))
         if store.add(f"{key}/count", 1) == self.size:
-            parts = map(json.loads, store.get(f"{key}/parts").splitlines())
-            totals = map(sum, itertools.zip_longest(*parts, fillvalue=0))
+            parts = store.multi_get([f"{key}/{x}" for x in range(self.size)])
+            totals = map(sum, zip(*map(json.loads, parts), strict=True))
             store.set(key, json.dumps([*totals]))
-            for suffix in "", "/parts", "/count":
-                store.delete_key(last_key + suffix)
+            store.delete_key(last_key)
+            store.delete_key(f"{last_key}/count")
+        store.delete_key(f"{last_key}/{self.rank}")
         return list(json.loads(store.get(key)))
 
     def agree(
