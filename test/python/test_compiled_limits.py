@@ -107,6 +107,15 @@ def test_options_that_need_the_state_are_refused(option, advice):
         partita_torch.compile(network(), **option)
 
 
+@pytest.mark.parametrize(
+    "option", [dict(precision="fp16"), dict(attention="fast", precision="bf16")]
+)
+def test_options_for_gpus_await_the_device_of_the_module(option):
+    module = compiled(network(), **option)
+    with pytest.raises(InputError, match="is for GPUs"):
+        module(X)
+
+
 def test_other_mistakes():
     with pytest.raises(TypeError, match="did you mean 'ranks'"):
         partita_torch.compile(lambda: 0, rank=2)

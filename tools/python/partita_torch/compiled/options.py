@@ -19,6 +19,11 @@ _GROUPS = {*_OF_PLANS, "inspecting the compiler", "target"}
 _FURTHER = """attention batch_norm cache_dir fuse_layers precision quiet
     recompute row_slice threads"""
 _PLANS = {"grid", "layout", "machine", "plan", "split", "sync"}
+_ONLY_ON_GPUS = (
+    ("precision", "fp16"),
+    ("precision", "tf32"),
+    ("attention", "fast"),
+)
 _SYNC_METHODS = "all_reduce", "factor_broadcast", "poseidon"
 
 _SHARD = (
@@ -116,9 +121,14 @@ class Options:
             raise InputError(
                 f"max_compilations is {max_compilations!r}, expected 1 or more"
             )
+        # The module's device is the target, and is known only at its first call.
+        needs_gpu = any(given.get(k) == x for k, x in _ONLY_ON_GPUS)
+        if is_implied := needs_gpu and not given.get("target"):
+            given = {**given, "target": "cuda"}
         resolved = driver.resolve(given, evaluates=False, caller="compile")
         _check(resolved)
         flags = dict(resolved.values)
+        target = flags.pop("target", None)
         has_plan = flags.get("ranks", 1) > 1 or not _PLANS.isdisjoint(flags)
         plan = {
             k: flags.pop(k)
@@ -133,7 +143,7 @@ class Options:
             has_plan,
             flags.pop("threads", None),
             flags.pop("precision", None),
-            flags.pop("target", None),
+            None if is_implied else target,
             flags.get("cache_dir"),
             flags,
             plan,
