@@ -8,6 +8,7 @@
 #include "passes/Analysis/Simulator/MemoryCurve.h"
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/Offload.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
@@ -515,6 +516,46 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
     }
   curve.atPeak = holdersAt(buffers, peakTime, lasting);
   return curve;
+}
+
+std::map<StepPlace, LiveBytes> liveBytesOf(spmd::ClassOp classOp) {
+  func::FuncOp step = classOp.getFunction(spmd::Phase::step);
+  std::vector<spmd::FragmentRun> runs = firstRunsOf(step, /*mostTrips=*/1);
+  std::vector<RunAction> actions = flatten(runs);
+  std::vector<Placed> buffers =
+      placedOf(step, actions, ActionTimes(actions.size()), Purposes(classOp));
+  int64_t lasting = classOp.getPersistentBytes().value_or(0);
+  llvm::erase_if(buffers, [&](const Placed &placed) {
+    return placed.begin < lasting || liesOnHost(placed) || !placed.isUsed;
+  });
+  llvm::stable_sort(buffers, [](const Placed &a, const Placed &b) {
+    return a.begin < b.begin;
+  });
+
+  std::map<StepPlace, LiveBytes> places;
+  for (auto [index, action] : llvm::enumerate(actions)) {
+    auto launch = dyn_cast<spmd::LaunchOp>(action.op);
+    if (!launch)
+      continue;
+    LiveBytes live{double(lasting)};
+    int64_t covered = 0;
+    for (const Placed &placed : buffers) {
+      if (double(index) < placed.from || placed.to <= double(index) ||
+          placed.end <= covered)
+        continue;
+      auto bytes = double(placed.end - std::max(placed.begin, covered));
+      covered = placed.end;
+      live.all += bytes;
+      if (placed.purpose == kGatherBuffer || placed.purpose == kGradientBucket)
+        live.inBuckets += bytes;
+    }
+    LiveBytes &most =
+        places[{size_t(action.run - runs.data()), launch.getSection(),
+                spmd::layerName(launch.getLoc()), nn::isRecomputed(launch)}];
+    if (live.all > most.all)
+      most = live;
+  }
+  return places;
 }
 
 MemoryUse memoryUseOf(ModuleOp module, size_t inClass) {

@@ -148,10 +148,6 @@ Candidate FractionSearch::tryShares(const Shares &shares) {
   if (fraction.values() != plan.setup.recompute) {
     setRecomputation(made, fraction.values());
     adjustEstimate(made, shares);
-    // An extrapolation must not be bounded by the memory of another fraction.
-    if (!confirms && made.stages.empty())
-      for (GroupLoad &group : made.groups)
-        group.memory = group.persistent;
   }
   if (confirms)
     table.confirm(made);

@@ -9,7 +9,6 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Plan/Search/Log.h"
 #include "passes/Plan/Search/RepeatedBlocks.h"
-#include "passes/Plan/Search/Tuning.h"
 #include "passes/Recompute/Fraction.h"
 #include "llvm/ADT/StringExtras.h"
 #include <climits>
@@ -55,6 +54,53 @@ double ShortTrials::extend(double few, double more) const {
   return more + times * std::max(more - few, 0.0);
 }
 
+double ShortTrials::extendArena(const Outcome &few, const Outcome &more,
+                                size_t rank) const {
+  const auto &ofFew = few.liveBytes[few.classOfRank[rank]];
+  double peak = 0, extended = 0;
+  for (const auto &[place, live] : more.liveBytes[more.classOfRank[rank]]) {
+    peak = std::max(peak, live.all);
+    // The two steps fill their buckets differently, and more blocks keep no
+    // more of them in flight.
+    if (auto other = ofFew.find(place); other != ofFew.end())
+      extended =
+          std::max(extended, extend(other->second.all - other->second.inBuckets,
+                                    live.all - live.inBuckets) +
+                                 live.inBuckets);
+  }
+  // An arena also has gaps, which may grow with the blocks.
+  double gaps = more.arenas[rank] - peak;
+  return std::max(extended + gaps, extend(few.arenas[rank], more.arenas[rank]));
+}
+
+std::optional<Outcome>
+ShortTrials::extrapolate(const std::array<Candidate, 2> &plans) {
+  const auto &few = steps.front().trials->outcomeOf(plans.front()),
+             &more = steps.back().trials->outcomeOf(plans.back());
+  if (!few || !more)
+    return std::nullopt;
+  Outcome made;
+  made.hostArenas = more->hostArenas;
+  made.excess = more->excess;
+  made.outside = more->outside;
+  std::map<std::pair<size_t, size_t>, double> ofClasses;
+  for (size_t rank = 0; rank < more->arenas.size(); ++rank) {
+    auto [arena, isNew] = ofClasses.try_emplace(
+        {few->classOfRank[rank], more->classOfRank[rank]});
+    if (isNew)
+      arena->second = extendArena(*few, *more, rank);
+    made.arenas.push_back(arena->second);
+  }
+  if (!few->seconds || !more->seconds)
+    return made;
+  double seconds = extend(*few->seconds, *more->seconds);
+  made.seconds = seconds;
+  for (auto [a, b] : llvm::zip(few->utilisation, more->utilisation))
+    made.utilisation.push_back(extend(a * *few->seconds, b * *more->seconds) /
+                               seconds);
+  return made;
+}
+
 /// Returns the figures that lie a share `t` of the way from `low` to `high`.
 static Outcome between(const Outcome &low, const Outcome &high, double t) {
   auto mix = [&](double a, double b) { return a + t * (b - a); };
@@ -69,14 +115,14 @@ static Outcome between(const Outcome &low, const Outcome &high, double t) {
   return made;
 }
 
-ShortTrials::Outcomes ShortTrials::interpolate(const Candidate &candidate) {
+std::optional<Outcome> ShortTrials::interpolate(const Candidate &candidate) {
   auto fraction = recompute::Fraction::of(candidate.setup.recompute);
   std::array<recompute::FractionCurve, 2> curves;
   std::set<int> prices = {INT_MAX};
   for (auto [step, curve] : llvm::zip(steps, curves)) {
     std::vector found = step.trials->curvesOf(candidate, fraction.patterns);
     if (found.empty() || found.front().points.empty())
-      return {};
+      return std::nullopt;
     curve = std::move(found.front());
     for (const recompute::FractionCurve::Point &point : curve.points)
       prices.insert(point.price);
@@ -96,69 +142,46 @@ ShortTrials::Outcomes ShortTrials::interpolate(const Candidate &candidate) {
   double t = (wanted - bytesUpTo(low)) /
              std::max(bytesUpTo(high) - bytesUpTo(low), 1.0);
 
-  Outcomes outcomes;
-  for (auto [step, curve, outcome] : llvm::zip(steps, curves, outcomes)) {
-    Candidate lower = candidate, higher = candidate;
+  std::array lowers = {candidate, candidate}, highers = lowers;
+  for (auto [step, curve, lower, higher] :
+       llvm::zip(steps, curves, lowers, highers)) {
     for (auto [end, price] :
          {std::pair(&lower, low), std::pair(&higher, high)}) {
       fraction.shares = {curve.bytesUpTo(price) / curve.bytes()};
       setRecomputation(*end, fraction.values());
     }
     step.trials->simulate({&lower, &higher});
-    const auto &from = step.trials->outcomeOf(lower),
-               &to = step.trials->outcomeOf(higher);
-    if (from && to)
-      outcome = between(*from, *to, t);
   }
-  return outcomes;
-}
-
-Outcome ShortTrials::extrapolate(const Outcome &few, const Outcome &more,
-                                 const Candidate &estimated) const {
-  Outcome made;
-  made.fits = true;
-  made.hostArenas = more.hostArenas;
-  made.excess = more.excess;
-  made.outside = more.outside;
-  std::vector<int64_t> devices = cost::devicesOfRanks(
-      int64_t(more.arenas.size()), estimated.setup.devices);
-  for (auto [a, b, excess, device] :
-       llvm::zip(few.arenas, more.arenas, more.excess, devices)) {
-    size_t place = cost::placeOf(machine, device).group;
-    double &bytes = made.arenas.emplace_back(extend(a, b));
-    for (const GroupLoad &group : estimated.groups)
-      if (group.group == place && !estimated.scheduledSeconds)
-        bytes = std::max(bytes, group.persistent +
-                                    Tuning::kLeastTemporaries *
-                                        (group.memory - group.persistent));
-    made.fits &= bytes + excess <= machine.groups[place].kind.memory;
-  }
-  if (!made.fits || !few.seconds || !more.seconds)
-    return made;
-  double seconds = extend(*few.seconds, *more.seconds);
-  made.seconds = seconds;
-  for (auto [a, b] : llvm::zip(few.utilisation, more.utilisation))
-    made.utilisation.push_back(extend(a * *few.seconds, b * *more.seconds) /
-                               seconds);
-  return made;
+  std::optional<Outcome> from = extrapolate(lowers), to = extrapolate(highers);
+  return from && to ? std::optional(between(*from, *to, t)) : std::nullopt;
 }
 
 bool ShortTrials::simulate(Candidate &plan) {
   int known = trials().simulated();
-  Outcomes outcomes;
+  std::optional<Outcome> made;
   bool isPartial = recompute::Fraction::of(plan.setup.recompute).isPartial();
-  if (isPartial)
-    outcomes = interpolate(plan);
-  else
-    for (auto [step, outcome] : llvm::zip(steps, outcomes)) {
-      Candidate copy = plan;
+  if (isPartial) {
+    made = interpolate(plan);
+  } else {
+    std::array copies = {plan, plan};
+    for (auto [step, copy] : llvm::zip(steps, copies))
       step.trials->simulate(&copy);
-      outcome = step.trials->outcomeOf(copy);
-    }
-  auto &[few, more] = outcomes;
-  if (!few || !more)
+    made = extrapolate(copies);
+  }
+  if (!made)
     return false;
-  extrapolate(*few, *more, plan).describe(plan, machine);
+  made->fits = true;
+  for (auto [bytes, excess, device] :
+       llvm::zip(made->arenas, made->excess,
+                 cost::devicesOfRanks(plan.numRanks(), plan.setup.devices)))
+    made->fits &=
+        bytes + excess <=
+        machine.groups[cost::placeOf(machine, device).group].kind.memory;
+  if (!made->fits) {
+    made->seconds.reset();
+    made->utilisation.clear();
+  }
+  made->describe(plan, machine);
   plan.isExtrapolated = true;
   if (trials().simulated() > known || isPartial)
     LLVM_DEBUG(llvm::dbgs() << "trial " << figuresOf(plan) << '\n');

@@ -9,6 +9,14 @@
 // lowered and simulated with two and with four of them, and the figures of the
 // whole step follow from the difference.
 //
+// The peak of a short step may lie where the blocks add nothing, while that of
+// the whole step does not. So the memory in use is extrapolated at each place
+// of the step, and the largest result counts. For example, in GB:
+//
+//   place                          2 blocks  4 blocks  58 blocks
+//   the loss                            3.0       3.4       14.2
+//   the gradient of the embedding       4.1       4.2        6.9
+//
 // A fraction of recomputation may treat some blocks otherwise than the rest.
 // Its figures lie between those of the nearest two fractions that treat all
 // alike.
@@ -51,12 +59,15 @@ private:
   };
 
   explicit ShortTrials(const cost::Machine &machine) : machine(machine) {}
-  /// There is one for each short step, unless that cannot be lowered.
-  using Outcomes = std::array<std::optional<Outcome>, 2>;
-  Outcomes interpolate(const Candidate &candidate);
   double extend(double few, double more) const;
-  Outcome extrapolate(const Outcome &few, const Outcome &more,
-                      const Candidate &estimated) const;
+  /// Returns the arena that a rank has in the whole step.
+  double extendArena(const Outcome &few, const Outcome &more,
+                     size_t rank) const;
+  /// Returns the figures of the whole step, from those of a plan that each
+  /// short step has simulated. Returns nothing if one cannot be lowered.
+  std::optional<Outcome> extrapolate(const std::array<Candidate, 2> &plans);
+  /// Returns those figures for a plan with a fraction of recomputation.
+  std::optional<Outcome> interpolate(const Candidate &candidate);
 
   const cost::Machine &machine;
   std::array<Step, 2> steps = {Step{2}, Step{4}};

@@ -324,12 +324,18 @@ void Trials::measure(const Candidate &candidate, const Trial &trial,
                  cost::overflowsOf(module, machine, outside).empty();
   outcome.hostArenas.resize(size_t(ranks));
   outcome.arenas.resize(size_t(ranks));
-  for (auto classOp : module.getOps<spmd::ClassOp>())
+  outcome.classOfRank.resize(size_t(ranks));
+  for (auto [index, classOp] :
+       llvm::enumerate(module.getOps<spmd::ClassOp>())) {
+    if (isShortened)
+      outcome.liveBytes.push_back(cost::liveBytesOf(classOp));
     for (int64_t rank : classOp.getRanks()) {
+      outcome.classOfRank[size_t(rank)] = index;
       outcome.arenas[size_t(rank)] =
           double(classOp.getArenaBytes().value_or(0));
       outcome.hostArenas[size_t(rank)] = double(classOp.getHostBytes());
     }
+  }
   if (outcome.fits && ranks <= machine.devices()) {
     std::vector<cost::SimClass> classes =
         cost::simulationOf(module, machine, options.jitter);

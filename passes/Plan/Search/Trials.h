@@ -15,6 +15,7 @@
 #ifndef PARTITA_PASSES_PLAN_SEARCH_TRIALS_H
 #define PARTITA_PASSES_PLAN_SEARCH_TRIALS_H
 
+#include "passes/Analysis/Simulator/MemoryCurve.h"
 #include "passes/Plan/Search/Lowered.h"
 #include "passes/Recompute/Knapsack.h"
 
@@ -32,6 +33,10 @@ struct Outcome {
   bool fits = false;
   /// Only a plan that fits is simulated.
   std::optional<double> seconds;
+  /// For a step with fewer blocks: the memory in use along the step of each
+  /// rank class, and the class of each rank.
+  std::vector<std::map<cost::StepPlace, cost::LiveBytes>> liveBytes;
+  std::vector<size_t> classOfRank;
 
   /// Sets these figures in a candidate, its groups and its pipeline ranks.
   void describe(Candidate &candidate, const cost::Machine &machine) const;
