@@ -54,9 +54,11 @@ def Recompute : Pass<"partita-recompute", "::mlir::ModuleOp"> {
     copied, so batch norm updates its statistics once. In a pipeline, what one
     stage gives to another is kept, and `*` chooses for each stage. A fraction
     such as `40%` among the patterns limits them to their cheapest parts.
+    With or without patterns, the backward pass of a pipeline makes its own
+    16-bit casts of frozen weights, so that no micro-batch keeps one.
 
     Needs: `@step` with its gradients, planned or not, before it is divided into
-    micro-steps. Without `dist.recompute`, or run again, it does nothing.
+    micro-steps. Run again, it does nothing.
 
     Holds afterwards: the step computes the same values. Copies keep their
     split and are marked `nn.recomputed`.
