@@ -225,14 +225,16 @@ private:
 
 /// Runs the dynamic program, as if each stage had a pipeline rank of its own.
 /// Stages that share a pipeline rank get equal shares of its time and memory.
-/// If no cuts fit, it minimizes the fullest stage's memory instead.
+/// If no cuts fit, it finds the least memory that the fullest stage can have,
+/// and returns the fastest cuts that need no more.
 static Boundaries cutIndependentStages(const RankLoads &loads) {
   int layers = loads.shape.costs->chain.size(), stages = int(loads.numStages());
+  double allowedFullness = 1;
   auto byTime = [&](int stage, int begin, int end) {
     int64_t rank = (*loads.shape.placement)[stage];
     auto sharers = double(loads.numStagesOf(rank));
     RankLoad load = loads.loadOfStage(stage, begin, end);
-    double limit = loads.limitOfStage(stage);
+    double limit = allowedFullness * loads.limitOfStage(stage);
     // The lower bound leaves out the mailboxes, the buffers of messages: a
     // longer stage may end at a smaller tensor, and then needs less for them.
     return StagePrice{latencyOf(load),
@@ -262,8 +264,18 @@ static Boundaries cutIndependentStages(const RankLoads &loads) {
     leastLatency += fastest;
   }
   Boundaries cuts = CutProgram(layers, stages, byTime).solve(leastLatency);
-  if (cuts.empty())
+  if (cuts.empty()) {
     cuts = CutProgram(layers, stages, byMemory).solve(/*leastLatency=*/0);
+    for (int stage = 0; stage + 1 < int(cuts.size()); ++stage)
+      allowedFullness = std::max(
+          allowedFullness,
+          (1 + kRounding) *
+              byMemory(stage, cuts[stage], cuts[stage + 1]).bottleneck);
+    if (Boundaries faster =
+            CutProgram(layers, stages, byTime).solve(leastLatency);
+        !faster.empty())
+      cuts = std::move(faster);
+  }
   // The list is still empty only if the prices are not finite. The layers are
   // then divided evenly.
   for (int stage = int(cuts.size()); stage <= stages; ++stage)

@@ -36,8 +36,9 @@ static Lowered splitCopyOf(ModuleOp trained, const plan::Plan &plan) {
   return copy;
 }
 
-FailureOr<plan::Plan> Selection::withStages(plan::Plan plan,
-                                            int64_t mostSamples) {
+FailureOr<plan::Plan>
+Selection::withStages(plan::Plan plan, int64_t mostSamples,
+                      const PipelineCorrections &corrections) {
   if (!plan.pipeline.hasStages() ||
       (!plan.microBatch.empty() && !plan.pipeline.firstLayers.empty()))
     return plan;
@@ -46,7 +47,7 @@ FailureOr<plan::Plan> Selection::withStages(plan::Plan plan,
   if (!copy.error.empty())
     return plan;
   std::optional<dist::PlanSettings> chosen =
-      chooseStages(*copy.module, plan.pipeline, mostSamples);
+      chooseStages(*copy.module, plan.pipeline, mostSamples, corrections);
   if (!chosen)
     return failure();
   if (!chosen->microBatch.empty())
@@ -139,9 +140,15 @@ static bool hasOpenMicroBatch(const plan::Plan &plan,
          plan.microBatch.empty();
 }
 
+/// True if the same holds for the cuts of a pipeline.
+static bool hasOpenCuts(const plan::Plan &plan, const SearchOptions &options) {
+  return options.machine && plan.pipeline.hasStages() &&
+         plan.pipeline.firstLayers.empty();
+}
+
 /// Offers the user's stages with one choice of savings. After an overflow it
-/// offers the next smaller micro-batch, and adds the choices with one more
-/// saving.
+/// offers other cuts and then the next smaller micro-batch, and adds the
+/// choices with one more saving.
 class Selection::StagedSavings final : public Source {
 public:
   /// These are the ZeRO stage, whether everything is recomputed, and an index
@@ -174,50 +181,84 @@ public:
     shared->selection.table->confirm(made);
     offer = {};
     if (!made.fits && !made.isRefused)
-      overflow();
+      overflow(made);
     return made;
   }
 
 private:
-  void overflow() {
+  void overflow(const Candidate &made) {
     addMoreSavings();
-    if (!hasOpenMicroBatch(shared->given, shared->selection.options) ||
+    if ((!std::exchange(isCutAgain, true) && cutAgain(made)) ||
+        !hasOpenMicroBatch(shared->given, shared->selection.options) ||
         next.given->microBatch.empty())
       return;
     mostSamples = next.given->microBatch.front() - 1;
     isEstimated = mostSamples == 0;
   }
+  /// Offers the cuts that suit the memory which `made`, the trial of `next`,
+  /// has really needed. Returns false if there are no others that may fit.
+  bool cutAgain(const Candidate &made);
+  Recomputing recomputing() const {
+    const PlannerOptions &problem = shared->selection.problem;
+    return std::get<1>(choice) ? *problem.findSavings().everything
+                               : problem.recompute.value_or(Recomputing());
+  }
+  void offerPlan(const plan::Plan &plan);
   void addMoreSavings();
 
   std::shared_ptr<Shared> shared;
   Choice choice;
   Candidate next;
   int64_t mostSamples = INT64_MAX;
-  bool isEstimated = false;
+  bool isEstimated = false, isCutAgain = false;
 };
 
 void Selection::StagedSavings::update() {
+  auto [zero, recomputes, index] = choice;
+  dist::PlanSettings wanted;
+  wanted.zero = zero;
+  wanted.recompute = recomputing().patterns;
+  isEstimated = true;
+  isCutAgain = false;
+  offer = {};
+  std::optional<plan::Plan> plan = shared->selection.withStages(
+      withSavings(shared->given,
+                  savingsOf(wanted, shared->open.extras[index], shared->open)),
+      mostSamples);
+  shared->hasFailed |= !plan;
+  if (plan &&
+      (plan->microBatch.empty() ? 1 : plan->microBatch.front()) <= mostSamples)
+    offerPlan(*plan);
+}
+
+bool Selection::StagedSavings::cutAgain(const Candidate &made) {
+  PipelineCorrections learned;
+  double room = 0;
+  for (auto [before, after] : llvm::zip(next.pipeRanks, made.pipeRanks)) {
+    room += after.capacity - after.memory;
+    learned.bytes.push_back((before.capacity - before.memory) -
+                            (after.capacity - after.memory));
+  }
+  if (room <= 0 || !hasOpenCuts(shared->given, shared->selection.options))
+    return false;
+  plan::Plan uncut = *next.given;
+  uncut.pipeline.firstLayers.clear();
+  std::optional<plan::Plan> plan =
+      shared->selection.withStages(uncut, mostSamples, learned);
+  if (!plan || plan->pipeline.firstLayers == next.given->pipeline.firstLayers)
+    return false;
+  offerPlan(*plan);
+  return true;
+}
+
+void Selection::StagedSavings::offerPlan(const plan::Plan &plan) {
   Selection &selection = shared->selection;
   auto [zero, recomputes, index] = choice;
   const ExtraSavings extra = shared->open.extras[index];
-  const Recomputing recompute =
-      recomputes ? *selection.problem.findSavings().everything
-                 : selection.problem.recompute.value_or(Recomputing());
-  dist::PlanSettings wanted;
-  wanted.zero = zero;
-  wanted.recompute = recompute.patterns;
-  isEstimated = true;
-  offer = {};
-  std::optional<plan::Plan> plan = selection.withStages(
-      withSavings(shared->given, savingsOf(wanted, extra, shared->open)),
-      mostSamples);
-  shared->hasFailed |= !plan;
-  if (!plan ||
-      (plan->microBatch.empty() ? 1 : plan->microBatch.front()) > mostSamples)
-    return;
-  next = selection.describeStages(*plan, recompute, extra)
+  const Recomputing recompute = recomputing();
+  next = selection.describeStages(plan, recompute, extra)
              .value_or(shared->withoutStages);
-  adopt(next, *plan);
+  adopt(next, plan);
   next.deviceSet = devices.number;
   next.likeness = std::max(zero, 1);
   if (extra.rowSlice == 0 || !recompute.patterns.empty())
@@ -265,7 +306,8 @@ static OpenSavings openSavingsOf(ModuleOp trained, const plan::Plan &given,
 LogicalResult Selection::chooseSavings(const plan::Plan &given,
                                        const OpenSavings &open) {
   const bool hasStages = given.pipeline.hasStages(),
-             isOpen = open.any() || hasOpenMicroBatch(given, options);
+             isOpen = open.any() || hasOpenMicroBatch(given, options) ||
+                      hasOpenCuts(given, options);
   PlannerOptions flat = problem;
   flat.extraSavings = open.extras;
   flat.keepsToLayouts = true;
@@ -352,7 +394,8 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
     return plan ? Resolution{std::move(*plan)} : FailureOr<Resolution>();
   };
   if (!trained.lookupSymbol<func::FuncOp>("step") || ranks > plan::kMaxRanks ||
-      (!options.explains && !open.any() && !hasOpenMicroBatch(given, options)))
+      (!options.explains && !open.any() && !hasOpenMicroBatch(given, options) &&
+       !hasOpenCuts(given, options)))
     return unchanged();
   Lowered split = splitCopyOf(trained, given);
   if (!split.error.empty())

@@ -175,11 +175,15 @@ PipelinePlanner::gridsOf(const Division &division) const {
         (options.keepsBatchShards && layout.cp * layout.tp > 1) ||
         (given.zero > 0 && layout.tp == widest && !list.empty()))
       continue;
-    if (layout.isDataParallel())
+    if (layout.isDataParallel()) {
       list.emplace_back(dataParallelGrid(given, widest), false);
-    else if (solves && layout.ep * layout.cp == 1 && given.zeroGroup == 0)
+      continue;
+    }
+    // The solver's splits are the fastest, and may replicate what a layout
+    // shards to make a stage fit.
+    if (solves && layout.ep * layout.cp == 1 && given.zeroGroup == 0)
       list.emplace_back(tensorParallelGrid(widest, layout.tp), true);
-    else if (given.splits.empty())
+    if (given.splits.empty())
       list.emplace_back(GridShape(layout), false);
   }
   if (list.empty() && given.pipeline.hasStages())

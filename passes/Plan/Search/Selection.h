@@ -16,6 +16,7 @@
 #define PARTITA_PASSES_PLAN_SEARCH_SELECTION_H
 
 #include "passes/Plan/Apply/Accumulation.h"
+#include "passes/Plan/Cost/RankLoads.h"
 #include "passes/Plan/Search/Progress.h"
 #include "passes/Plan/Search/Queue.h"
 #include <chrono>
@@ -83,8 +84,9 @@ private:
   void explain(const plan::Plan &given);
 
   /// Chooses the cuts and the micro-batch that a plan with stages leaves open.
-  mlir::FailureOr<plan::Plan> withStages(plan::Plan plan,
-                                         int64_t mostSamples = INT64_MAX);
+  mlir::FailureOr<plan::Plan>
+  withStages(plan::Plan plan, int64_t mostSamples = INT64_MAX,
+             const PipelineCorrections &corrections = {});
   /// Constrains `problem` to the splits and sync methods of `applied`.
   void keepSplitsOf(const plan::Plan &applied);
   /// Returns the estimate of a plan with stages whose splits `problem` keeps.

@@ -139,9 +139,9 @@ static LogicalResult refuseTooFewLayers(const StepChain &chain,
                   "parallel";
 }
 
-FailureOr<dist::PlanSettings> chooseStages(ModuleOp planned,
-                                           const dist::PipelineChoice &given,
-                                           int64_t mostSamples) {
+FailureOr<dist::PlanSettings>
+chooseStages(ModuleOp planned, const dist::PipelineChoice &given,
+             int64_t mostSamples, const PipelineCorrections &corrections) {
   dist::PlanSettings decided;
   if (!dist::PipelineAttr::of(planned))
     return decided;
@@ -203,7 +203,7 @@ FailureOr<dist::PlanSettings> chooseStages(ModuleOp planned,
   if (!known)
     cuts = cutForUnknownLinks(shape(), machine);
   for (size_t next = 1; known; ++next) {
-    RankLoads loads(shape(), machine, {});
+    RankLoads loads(shape(), machine, corrections);
     cuts = needsCuts ? findCuts(loads) : givenCuts;
     PipelineEstimate estimate = estimatePipeline(loads, cuts);
     if (needsCuts && estimate.fits())

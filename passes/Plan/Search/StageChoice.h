@@ -15,6 +15,7 @@
 #define PARTITA_PASSES_PLAN_SEARCH_STAGECHOICE_H
 
 #include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "passes/Plan/Cost/RankLoads.h"
 
 namespace partita::planner {
 
@@ -25,10 +26,12 @@ namespace partita::planner {
 /// and `pipeline.firstLayers` unless the first layers or rules of `given`, or
 /// else those of the module, name every stage. The choice is for the module's
 /// machine, or for equal CPUs if it has none. An open micro-batch has at most
-/// `mostSamples`, if there is such a size. Fails after a diagnostic.
+/// `mostSamples`, if there is such a size. `corrections` are what a trial on
+/// that machine has shown. Fails after a diagnostic.
 mlir::FailureOr<dist::PlanSettings>
 chooseStages(mlir::ModuleOp planned, const dist::PipelineChoice &given = {},
-             int64_t mostSamples = INT64_MAX);
+             int64_t mostSamples = INT64_MAX,
+             const PipelineCorrections &corrections = {});
 
 } // namespace partita::planner
 
