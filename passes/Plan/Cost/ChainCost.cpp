@@ -168,7 +168,6 @@ const ChainCost::Seconds &ChainCost::secondsOn(const DeviceCost &device,
   if (!isNew)
     return made;
   const StepGraph &graph = chain.graph;
-  GridCost &cost = footprint.grid->costs();
   made.forward = made.backward = made.weights = made.replay =
       LayerSums(chain.size());
   std::vector<double> launches =
@@ -177,8 +176,6 @@ const ChainCost::Seconds &ChainCost::secondsOn(const DeviceCost &device,
   // micro-batch pays their latency again.
   double share = std::min(1.0, double(samples * batchShards()) /
                                    double(std::max<int64_t>(graph.batch, 1)));
-  double latency = cost.call(cost::CallKind::all_gather, /*bytes=*/1,
-                             Axes(1u << (cost.shape().sizes.size() - 1)));
   std::vector<double> computes =
       fused.secondsOf(inventory, launches, device, samples);
   // The launches add up to what a profile has measured, after all fusion.
@@ -190,7 +187,8 @@ const ChainCost::Seconds &ChainCost::secondsOn(const DeviceCost &device,
        llvm::enumerate(graph.operations, inventory.uses)) {
     double seconds = scale * computes[i];
     if (use.reshardSeconds > 0)
-      seconds += share * use.reshardSeconds + (1 - share) * latency;
+      seconds +=
+          share * use.reshardSeconds + (1 - share) * footprint.reshardLatency;
     int layer = chain.layerOf[i];
     LayerSums &pass = operation.isForward ? made.forward
                       : chain.isStaged[i] && isWeightGradient(graph, operation)

@@ -280,6 +280,40 @@ void findCurves(Footprint &made, const Inventory &inventory,
   }
 }
 
+void findStretches(Footprint &made, const Inventory &inventory) {
+  const StepGraph &graph = made.grid->step();
+  Shards shards(made, made.kinds.front());
+  std::vector<double> unread(graph.tensors.size());
+  Footprint::Stretch all;
+  for (const Inventory::Weight &weight : inventory.weights)
+    all.weights += unread[weight.tensor - graph.tensors.data()] =
+        shards.bytesOf(weight);
+  auto bucket = double(dist::usualBucketBytes(int64_t(all.weights)));
+  std::vector<double> launches = shards.secondsOf(
+      inventory, llvm::divideCeilSigned(std::max<int64_t>(graph.batch, 1),
+                                        int64_t(made.kindOfShard.size())));
+  made.stretches.emplace_back();
+  for (auto [operation, use] : llvm::zip(graph.operations, inventory.uses)) {
+    if (!operation.isForward)
+      continue;
+    double bytes = 0;
+    for (int operand : operation.operands)
+      bytes += std::exchange(unread[operand], 0);
+    if (bytes > 0 && made.stretches.back().weights >= bucket)
+      made.stretches.emplace_back();
+    double seconds = use.launch < 0 ? 0
+                                    : launches[use.launch] /
+                                          inventory.launches[use.launch].count;
+    made.stretches.back().weights += bytes;
+    made.stretches.back().seconds += seconds;
+    all.seconds += seconds;
+  }
+  for (Footprint::Stretch &stretch : made.stretches) {
+    stretch.weights /= std::max(all.weights, 1.0);
+    stretch.seconds /= std::max(all.seconds, 1e-15);
+  }
+}
+
 /// Neighbouring axes that are always used together count as one, so that the
 /// batch over `pc = 4, pr = 2` is the same as over `data = 8`.
 llvm::hash_code hashOfShardings(const GridCost &cost,
@@ -326,6 +360,12 @@ Footprint::Footprint(std::shared_ptr<GridProblem> problem,
   Inventory inventory = grid->inventoryOf(choice);
   batchAxes = inventory.batchAxes;
   reshardSeconds = inventory.reshardSeconds;
+  reshardLatency =
+      grid->costs().call(cost::CallKind::all_gather, /*bytes=*/1,
+                         Axes(1u << (grid->shape().sizes.size() - 1)));
+  numReshards = llvm::count_if(inventory.uses, [](const Inventory::Use &use) {
+    return use.reshardSeconds > 0;
+  });
   for (const Inventory::Launch &launch : inventory.launches)
     for (auto [loop, axes] : llvm::enumerate(launch.split.dims))
       hasUnevenShards |=
@@ -342,6 +382,7 @@ Footprint::Footprint(std::shared_ptr<GridProblem> problem,
     });
   countBytes(*this, inventory, fused);
   findCurves(*this, inventory, fused);
+  findStretches(*this, inventory);
   shardings = llvm::hash_combine(hashOfShardings(grid->costs(), inventory),
                                  followsSpeed);
 }

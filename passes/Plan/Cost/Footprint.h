@@ -55,6 +55,12 @@ struct Footprint {
     allocation::TimeCurve curve = {};
   };
 
+  /// Consecutive layers whose weights fill a bucket, as shares of the bytes of
+  /// all weights and of the seconds of the forward pass.
+  struct Stretch {
+    double weights = 0, seconds = 0;
+  };
+
   /// `followsSpeed`: whether model and domain shards do.
   Footprint(std::shared_ptr<GridProblem> grid, search::Choice choice,
             bool followsSpeed);
@@ -82,8 +88,12 @@ struct Footprint {
   std::vector<std::vector<double>> fractions;
   /// Whether model or domain shards lie on unequal devices.
   bool hasUnevenShards = false;
-  /// Of a whole step.
-  double reshardSeconds = 0;
+  /// Of a whole step without micro-batches. Each further micro-batch pays the
+  /// latency of each reshard again.
+  double reshardSeconds = 0, reshardLatency = 0;
+  int64_t numReshards = 0;
+  /// In the order of the forward pass.
+  std::vector<Stretch> stretches;
   std::vector<WeightSet> sets;
   /// Of the parameters whose gradients are reduced, on the rank with most.
   double trainedBytes = 0;

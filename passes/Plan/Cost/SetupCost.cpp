@@ -42,6 +42,19 @@ MicroBatches microBatchesOf(ArrayRef<int64_t> shares, ArrayRef<int64_t> sizes,
       std::accumulate(shares.begin(), shares.end(), int64_t(0)), batches.sizes);
 }
 
+/// Returns how much of ZeRO 3's `collectives` a micro-step of `compute` seconds
+/// hides. Weights are gathered only one bucket ahead, so layers with few
+/// weights and much work do not hide the gathers of layers that are the
+/// opposite.
+double hiddenBy(ArrayRef<Footprint::Stretch> stretches, double collectives,
+                double compute) {
+  double hidden = 0;
+  for (const Footprint::Stretch &stretch : stretches)
+    hidden +=
+        std::min(collectives * stretch.weights, compute * stretch.seconds);
+  return hidden;
+}
+
 /// True if two ranks keep the same bytes of state.
 template <typename RankState>
 bool haveEqualState(const RankState &a, const RankState &b) {
@@ -404,10 +417,23 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
   auto exposed = [&](double seconds, double hidden) {
     return std::max(seconds - hidden, tail * seconds);
   };
+  double betweenTrips = exposed(repeated, perMicroStep().overlap * microStep);
+  if (gathersValues) {
+    betweenTrips =
+        exposed(repeated, hiddenBy(footprint.stretches, repeated, microStep));
+    window = std::min(window,
+                      hiddenBy(footprint.stretches, repeated, lastStep) + once);
+  } else if (made.ranks[made.fullest].transient.saved >
+             tail * footprint.trainedBytes) {
+    // The last bucket can wait where the next forward pass saves activations.
+    betweenTrips = std::max(betweenTrips - (1 - kBackward) * microStep, 0.0);
+  }
   made.gradients = (trips + 1) * repeated + once + afterwards;
-  made.exposed = trips * exposed(repeated, perMicroStep().overlap * microStep) +
-                 exposed(repeated + once, window) + afterwards;
-  made.reshards = footprint.reshardSeconds;
+  made.exposed =
+      trips * betweenTrips + exposed(repeated + once, window) + afterwards;
+  made.reshards = footprint.reshardSeconds + trips *
+                                                 double(footprint.numReshards) *
+                                                 footprint.reshardLatency;
   made.seconds = end + made.reshards + made.exposed + updateWait;
   return made;
 }

@@ -101,6 +101,24 @@ static Candidate withLongestSlices(Candidate best, Queue &queue) {
   return best;
 }
 
+/// Under ZeRO 2, the last reduce-scatters of a micro-batch run beside the next
+/// forward pass if the arena has room for their buckets (LoopOverlap.h). A step
+/// with few blocks lacks the room for a large one, such as an embedding's. So a
+/// plan that should have won by its estimate is tried with all its blocks.
+static void addWholeStep(Queue &queue, const Candidate &tried) {
+  double share = tried.estimate.seconds / tried.seconds();
+  if (tried.setup.zeroStage() != 2 || tried.setup.microBatch.empty() ||
+      share > Tuning::kHopeForTime)
+    return;
+  queue.add<Neighbour>(queue, tried, share,
+                       [&queue, share](Candidate plan, double toBeat) {
+                         if (share * plan.score(queue.found.worthwhile) <
+                             (1 - Tuning::kFeature) * toBeat)
+                           queue.table.confirm(plan);
+                         return plan;
+                       });
+}
+
 void addNeighbour(Queue &queue, const Candidate &tried,
                   std::function<Candidate()> tryIt) {
   queue.add<Neighbour>(queue, tried,
@@ -114,6 +132,8 @@ void addNeighbours(Queue &queue, const Candidate &tried) {
   TrialTable &table = queue.table;
   const Setup &setup = tried.setup;
   const PlannerOptions &options = queue.devicesOf(tried).options;
+  if (tried.isExtrapolated)
+    addWholeStep(queue, tried);
   if (tried.extra.rowSlice > 0)
     queue.add<Neighbour>(queue, tried, hopeFor(tried),
                          [&queue](const Candidate &plan, double) {
