@@ -113,14 +113,18 @@ void addBaselines(Queue &queue, PlanResult &result) {
     rivals = kKindsWithoutStages;
   else if (queue.bestOf(Query::on(devices, kStages)))
     rivals = kStages;
+  auto search = [&](PlanKinds kinds, double share) {
+    Query query = Query::on(devices, kinds);
+    query.horizon = Tuning::kHopeless * result.chosen.seconds();
+    queue.run(query, share);
+  };
   // A trial for one row may belong in another, so all trials come first.
   for (PlanKinds kinds : {kDataParallelKinds, kModel, kUniform})
-    queue.run(Query::on(devices, kinds), Tuning::kSideBudget);
+    search(kinds, Tuning::kSideBudget);
   // Users read this row as the gain of pipelining, so the best plan without
   // stages is searched for with a whole budget.
   if (rivals)
-    queue.run(Query::on(devices, *rivals),
-              rivals == kStages ? Tuning::kSideBudget : 1);
+    search(*rivals, rivals == kStages ? Tuning::kSideBudget : 1);
   confirmRivals(queue, result.chosen);
 
   auto ask = [&](PlanKinds kinds) {

@@ -76,6 +76,7 @@ public:
       bestScore = best->score(queue.found.worthwhile);
       toBeat = std::min(toBeat, *bestScore);
       hope *= std::min(1.0, ratioOf(*best));
+      horizon = std::max(query.horizon, toBeat / Tuning::kRoughGain);
     }
   }
 
@@ -84,7 +85,7 @@ public:
   /// source that has no plan of interest.
   std::pair<bool, double> keyOf(const Source &source) const {
     double expected = expectedScoreOf(source), excess = excessOf(source);
-    if (std::isinf(expected) || source.devices.leastSeconds >= toBeat ||
+    if (expected >= horizon || source.devices.leastSeconds >= toBeat ||
         (order == Order::byEstimate && (excess > 1 || source.refinedScore)))
       return {true, HUGE_VAL};
     return {!goesFirst(source), order == Order::leanest ? excess : expected};
@@ -145,6 +146,8 @@ private:
 
   bool hasRival;
   std::optional<double> bestScore;
+  /// An offer that is expected to score this or more is of no interest.
+  double horizon = HUGE_VAL;
   /// The lowest base price of any trial. A source that has not estimated its
   /// next plan yet is assumed to have this one.
   double leastPrice;

@@ -93,6 +93,9 @@ struct Query {
   /// The score of a plan that is known already, or infinity. Only a plan with a
   /// lower score is of interest.
   double rival = HUGE_VAL;
+  /// Above this score, a rough answer will do. Once a plan fits, such an offer
+  /// gets a trial only if it promises Tuning::kRoughGain.
+  double horizon = HUGE_VAL;
 
   static Query on(const DeviceSet &devices, PlanKinds kinds = kAllKinds) {
     return {devices.number, devices.number + 1, kinds};

@@ -64,6 +64,8 @@ public:
   /// True for the simplest recipe of its devices, which decides
   /// DeviceSet::isShortOfMemory.
   bool isFirst = false;
+  /// The recipe that becomes plain if this one seems not to fit, or null.
+  Recipe *substitute = nullptr;
 
 private:
   /// True if the recipe chooses its fraction of recomputation. With row slices
@@ -196,6 +198,8 @@ void Recipes::Recipe::update() {
   activationsOfNext = recompute.memory;
   if (isFirst)
     recipes->devices.isShortOfMemory = made.isShortOfMemory;
+  if (substitute && !next.fits)
+    std::exchange(substitute, nullptr)->isPlain = true;
   if (made.isShortOfMemory)
     addMoreSavings();
   if (choosesFraction() && next.fits)
@@ -296,7 +300,9 @@ void Recipes::Recipe::learn(const Candidate &made) {
                 .memory /
             activationsOfNext;
   }
-  double largestRatio = 0;
+  // Gradients count as state, though they may share their bytes with
+  // temporaries. A ratio near 0 then says nothing about other plans.
+  double largestRatio = 1 / Tuning::kMemoryDoubt;
   for (auto [rank, arena, host, excess] :
        llvm::zip(next.ranks, made.arenas, made.hostArenas, made.excess)) {
     double bytes = std::max(arena + host - rank.state.total(), 0.0);
@@ -386,6 +392,7 @@ void Recipes::add(const StepPlanner::Sharding &sharding, bool isPlain) {
   int last = given.value_or(
       footprint.hasReplicatedState(Tuning::kNegligible) && !ignoresMemory ? 3
                                                                           : 0);
+  Recipe *unsharded = nullptr;
   for (int zero = first; zero <= last; ++zero) {
     auto &recipe = queue.add<Recipe>(shared_from_this(), sharding, zero,
                                      options.recompute.value_or(Recomputing()),
@@ -397,6 +404,10 @@ void Recipes::add(const StepPlanner::Sharding &sharding, bool isPlain) {
     recipe.isFirst = zero == first && !layout &&
                      (sharding.kind == PlanKind::dataParallel ||
                       sharding.kind == PlanKind::given);
+    if (zero == 0 && isPlain && sharding.kind == PlanKind::dataParallel)
+      unsharded = &recipe;
+    if (zero == 1 && unsharded)
+      unsharded->substitute = &recipe;
   }
 }
 

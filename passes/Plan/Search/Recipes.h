@@ -42,7 +42,7 @@ public:
 
   /// Adds a recipe for data parallelism of this kind under each ZeRO stage.
   /// With `isPlain`, the lowest and the highest stage are tried before other
-  /// plans.
+  /// plans, and so is ZeRO 1 if nothing fits without ZeRO.
   void addDataParallel(PlanKind kind, bool isPlain);
   /// Adds recipes for all other splits. They are listed only when one of them
   /// could get the next trial.

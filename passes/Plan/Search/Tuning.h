@@ -52,6 +52,9 @@ struct Tuning {
   /// The fraction of the budget for a search that only fills a row of a report,
   /// or that has no machine file.
   static constexpr double kSideBudget = 0.25;
+  /// A row of a report is hopeless if it takes kHopeless times as long as the
+  /// chosen plan. It then gets another trial only for a gain of this factor.
+  static constexpr double kHopeless = 3, kRoughGain = 1.25;
   /// To estimate a pipeline, the model is cut into stages, and the forward and
   /// backward calls of the stages are scheduled. These are the prices of one
   /// stage and of one call, in the unit of the budget.
@@ -158,10 +161,6 @@ struct Tuning {
   /// An extrapolated arena may be too small by about this fraction of the
   /// device's memory.
   static constexpr double kExtrapolationDoubt = 0.003;
-  /// The peak memory of a shortened step may be at a point to which the blocks
-  /// add nothing. So at least this fraction of the estimated temporary memory
-  /// is counted.
-  static constexpr double kLeastTemporaries = 0.3;
 
   // Gossip and DiLoCo, where a faster plan may learn less.
 
