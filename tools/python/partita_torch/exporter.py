@@ -56,6 +56,7 @@ def export(
     strict: bool = True,
     precision: str | None = None,
     rehearse: bool = False,
+    repeat_blocks: bool = False,
     metadata: Mapping[str, str] | None = None,
     stored: Mapping[str, tuple[str, ...]] | None = None,
 ) -> None:
@@ -89,6 +90,9 @@ def export(
             train in float32.
         rehearse: True compares two steps of a compiled program on `inputs`
             with eager PyTorch, and writes nothing if they differ.
+        repeat_blocks: True traces one block of each kind in a `ModuleList` on the
+            meta device, and copies its nodes for the blocks that make the same
+            calls. The graph computes the same, but its nodes have other numbers.
         metadata: Further entries of the ONNX model's metadata.
         stored: For parameters that stay in the safetensors files of the folder
             that `metadata` names, the file and the key. They become inputs. A
@@ -114,9 +118,19 @@ def export(
     select = functools.partial(named_outputs, names=output_names)
 
     def attempt(is_dynamic: bool) -> Translation:
+        # The markers between blocks hide values, which a step may have to read.
+        if repeat_blocks:
+            with contextlib.suppress(InputError):
+                return trace(is_dynamic, repeats_blocks=True)
+        return trace(is_dynamic, repeats_blocks=False)
+
+    def trace(is_dynamic: bool, repeats_blocks: bool) -> Translation:
         args, kwargs = example_arguments(module, inputs, is_dynamic)
         example = functools.partial(example_tensors, inputs)
-        tracer = Tracer(module, args, kwargs, example, select, is_dynamic, {})
+        tracer = Tracer(
+            *(module, args, kwargs, example, select, is_dynamic, {}),
+            repeats_blocks=repeats_blocks,
+        )
         return translate(tracer, input_names or [], dropout=dropout)
 
     roots = {"module": module, "inputs": inputs}

@@ -40,6 +40,10 @@ class Lessons:
     # The step means to train these blocks or to fill these lists, and would not.
     # Unlike omissions, they are no fault of the graph, which does not list them.
     lost_work: set[str] = dataclasses.field(default_factory=set)
+    # Each pair has a block, and a template that it does not repeat.
+    unlike_blocks: set[tuple[str, str]] = dataclasses.field(default_factory=set)
+    # Blocks of these structures have effects besides their results.
+    unrepeatable: set[object] = dataclasses.field(default_factory=set)
     must_retrace: bool = False
 
     def fix_sites(self, sites: Iterable[str]) -> None:

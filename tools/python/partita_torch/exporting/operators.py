@@ -12,6 +12,8 @@ from torch.utils.checkpoint import checkpoint
 
 DOMAIN = "partita"
 VERSION = 1
+# No file has the operators of this domain; see onnx/copied_blocks.py.
+MARKERS = "partita.markers"
 
 
 def linear_attention(
@@ -64,12 +66,38 @@ def custom_gradient(
     operands = [each for pair in (*outputs, *inputs) for each in pair]
     if len(outputs) == 1:
         return [_apply("CustomGradient", operands[0], operands)]
-    results: Sequence[torch.Tensor] = torch.onnx.ops.symbolic_multi_out(
-        f"{DOMAIN}::CustomGradient",
-        operands,
-        dtypes=[each.dtype for each, _ in outputs],
-        shapes=[each.shape for each, _ in outputs],
-        version=VERSION,
+    like = [each for each, _ in outputs]
+    return _symbolic(f"{DOMAIN}::CustomGradient", like, operands)
+
+
+def block_marker(
+    kind: str,
+    inputs: Sequence[torch.Tensor],
+    like: Sequence[torch.Tensor],
+    template: int,
+    block: str,
+) -> Sequence[torch.Tensor]:
+    """Returns new tensors with the types and shapes of `like`."""
+    name = f"{MARKERS}::{kind}"
+    return _symbolic(name, like, inputs, template=template, block=block)
+
+
+def _symbolic(
+    name: str,
+    like: Sequence[torch.Tensor],
+    inputs: Sequence[torch.Tensor],
+    **attributes: str | int,
+) -> Sequence[torch.Tensor]:
+    dtypes, shapes = [x.dtype for x in like], [x.shape for x in like]
+    ops, operands = torch.onnx.ops, (name, list(inputs), attributes)
+    if len(like) == 1:
+        return [
+            ops.symbolic(
+                *operands, dtype=dtypes[0], shape=shapes[0], version=VERSION
+            )
+        ]
+    results: Sequence[torch.Tensor] = ops.symbolic_multi_out(
+        *operands, dtypes=dtypes, shapes=shapes, version=VERSION
     )
     return results
 
@@ -83,14 +111,7 @@ def _apply(
     if not torch.compiler.is_exporting():
         # Autograd would otherwise keep the state of every token and layer.
         return checkpoint(_DEFINITIONS[name], *inputs, use_reentrant=False)
-    return torch.onnx.ops.symbolic(
-        f"{DOMAIN}::{name}",
-        inputs,
-        attributes,
-        dtype=like.dtype,
-        shape=like.shape,
-        version=VERSION,
-    )
+    return _symbolic(f"{DOMAIN}::{name}", [like], inputs, **attributes)[0]
 
 
 def _recur(

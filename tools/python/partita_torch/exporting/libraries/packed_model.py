@@ -19,7 +19,7 @@ from transformers.masking_utils import ALL_MASK_ATTENTION_FUNCTIONS
 
 from ...errors import InputError, NotPackable, summary
 from .recurrences import fused_recurrences, has_replacements, restarting_at
-from .stand_ins import run_with_stand_ins
+from .stand_ins import one_block_of_each_kind, run_with_stand_ins
 
 _MASKED_TYPES = {"full_attention", "sliding_attention", "chunked_attention"}
 _RECURRENT_TYPES = {"linear_attention", "conv", "hybrid", "hybrid_sliding"}
@@ -51,8 +51,8 @@ def packed(
             raise _refusal(module, obstacle)
         forward = _PackedForward(module, length)
         tokens = _probe_tokens(module, length)
-        with _probing(module):
-            alone = run_with_stand_ins(module, {"input_ids": tokens[1][None]})
+        with _probing(module), contextlib.ExitStack() as shortcuts:
+            alone = _run_alone(module, tokens[1], shortcuts)
             module.forward = forward.forward
             undo.callback(delattr, module, "forward")
             if _is_recurrent(module):
@@ -252,6 +252,20 @@ def _row_of(samples: list[torch.Tensor]) -> dict[str, torch.Tensor]:
         "sample_lengths": [torch.full_like(x, len(x)) for x in samples],
     }
     return {name: torch.cat(parts)[None] for name, parts in columns.items()}
+
+
+def _run_alone(
+    module: Any, sample: torch.Tensor, shortcuts: contextlib.ExitStack
+) -> torch.Tensor:
+    """A model without weights is only planned, so it may skip repeated blocks."""
+    inputs = {"input_ids": sample[None]}
+    if module.get_input_embeddings().weight.is_meta:
+        shortcuts.enter_context(one_block_of_each_kind(module))
+        # A block may need what a skipped one shares with it, as in Gemma 4.
+        with contextlib.suppress(Exception):
+            return run_with_stand_ins(module, inputs)
+        shortcuts.close()
+    return run_with_stand_ins(module, inputs)
 
 
 def _run_middle(module: Any, samples: list[torch.Tensor]) -> torch.Tensor:

@@ -7,11 +7,15 @@ one random array, so a model of any size takes the memory of one matrix.
 """
 
 import contextlib
+import functools
 import math
+from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
 import torch
+
+from ..tracing.repeated_blocks import find_blocks
 
 # Each weight begins at its own offset, up to this one.
 _LAST_OFFSET = 4096
@@ -32,6 +36,28 @@ def _periodic_linear(layer: Any, x: torch.Tensor) -> torch.Tensor:
     y = torch.nn.functional.linear(x, layer.weight[:_PERIOD])
     y = y[..., torch.arange(len(layer.weight)) % _PERIOD]
     return y if layer.bias is None else y + layer.bias
+
+
+@contextlib.contextmanager
+def one_block_of_each_kind(module: Any) -> Iterator[None]:
+    """Lets the other blocks return what the last one has returned."""
+    blocks = find_blocks(module)
+    firsts = {kind: name for name, kind in reversed(blocks.items())}
+    results: dict[object, Any] = {}
+
+    def call(forward: Any, name: str, /, *args: Any, **more: Any) -> Any:
+        owner = name.rpartition(".")[0]
+        if name not in skipped or owner not in results:
+            results[owner] = forward(*args, **more)
+        return results[owner]
+
+    skipped = blocks.keys() - firsts.values()
+    with contextlib.ExitStack() as undo:
+        for owner in {name.rpartition(".")[0] for name in blocks}:
+            for key, each in module.get_submodule(owner).named_children():
+                own = functools.partial(call, each.forward, f"{owner}.{key}")
+                undo.enter_context(mock.patch.object(each, "forward", own))
+        yield
 
 
 def run_with_stand_ins(

@@ -45,6 +45,7 @@ from ..tracing.layer_drop import Dropping, LayerDrop
 from ..tracing.masks import is_static
 from ..tracing.moves import plain_moves
 from ..tracing.queues import tracing_int
+from ..tracing.repeated_blocks import RepeatedBlocks, find_blocks
 from ..tracing.replay import Recording
 from ..tracing.spellings import Spellings
 from ..tracing.value_reads import ValueReads
@@ -112,8 +113,11 @@ class Tracer:
     lessons: Lessons = dataclasses.field(default_factory=Lessons)
     # If this is false, nothing will run the graph in another mode.
     has_eval_mode: bool = True
+    # With this, only one block of each kind is traced.
+    repeats_blocks: bool = False
 
     def __post_init__(self) -> None:
+        self._blocks = find_blocks(self.root) if self.repeats_blocks else {}
         self._omissions: list[str] = []
         self._met: list[torch.Tensor] = []
         self._is_training = True
@@ -304,7 +308,9 @@ class Tracer:
         recording = Recording()
 
         def run() -> Tensors:
-            return self.select(root._call_impl(*args, **kwargs))
+            return RepeatedBlocks(root, self._blocks, lessons).trace(
+                lambda: self.select(root._call_impl(*args, **kwargs))
+            )
 
         def evaluate() -> Tensors:
             with mock.patch.dict(buffer_hooks, clear=True):

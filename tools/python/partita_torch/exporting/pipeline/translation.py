@@ -15,6 +15,7 @@ from ..fx.decompositions import further_decompositions
 from ..nodes import constant
 from ..noise import stderr_on_success
 from ..onnx.channels_last import keep_channels_last
+from ..onnx.copied_blocks import copy_blocks
 from ..onnx.dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from ..onnx.evaluation import add_eval_mode
 from ..onnx.names import name_interface
@@ -133,6 +134,7 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
         model.graph, program.exported_program.graph, trace.program.graph
     )
     _name_batch(model.graph)
+    copy_blocks(model)
     return model
 
 

@@ -125,17 +125,24 @@ class Recording(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         return self._calls[self._replayed - 1][1]
 
     def _identify(self, value: Any) -> object:
-        """Returns something that is equal only for the same argument."""
-        if isinstance(value, torch.Tensor):
-            self._tensors.append(value)
-            return id(value)
-        if isinstance(value, _SYMBOLS):
-            return _Symbol(value.node)
-        if isinstance(value, _BY_VALUE):
-            return type(value), value
-        if isinstance(value, slice):
-            return slice, self._identify((value.start, value.stop, value.step))
-        if isinstance(value, tuple | list | dict):
-            items = value.items() if isinstance(value, dict) else value
-            return type(value), *map(self._identify, items)
-        return object()
+        return identify(value, self._keep)
+
+    def _keep(self, tensor: torch.Tensor) -> int:
+        self._tensors.append(tensor)
+        return id(tensor)
+
+
+def identify(value: Any, of_tensor: Callable[[torch.Tensor], object]) -> object:
+    """Returns something that is equal only for the same argument."""
+    if isinstance(value, torch.Tensor):
+        return of_tensor(value)
+    if isinstance(value, _SYMBOLS):
+        return _Symbol(value.node)
+    if isinstance(value, _BY_VALUE):
+        return type(value), value
+    if isinstance(value, slice):
+        return slice, identify((value.start, value.stop, value.step), of_tensor)
+    if isinstance(value, tuple | list | dict):
+        items = value.items() if isinstance(value, dict) else value
+        return type(value), *(identify(x, of_tensor) for x in items)
+    return object()
