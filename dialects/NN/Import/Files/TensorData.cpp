@@ -208,6 +208,13 @@ Expected<std::unique_ptr<ModelFile>> ModelFile::open(StringRef path,
   if (file->buffer->getBufferSize() == 0)
     return fail("is empty, expected an ONNX model");
 
+  // No ONNX file begins with a brace, which is the tag of a protobuf group.
+  if (StringRef bytes = file->buffer->getBuffer();
+      bytes.starts_with("{") && bytes.contains("\"model_type\""))
+    return fail("is the configuration of a transformers model, expected an "
+                "ONNX model; partita-torch plan takes it as it is, and "
+                "partita-torch export makes an ONNX model of its folder");
+
   Expected<std::string> hollow = hollowModel(file->buffer->getBuffer());
   if (!hollow)
     return fail("is damaged or no ONNX model: " + toString(hollow.takeError()));
