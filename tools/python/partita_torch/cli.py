@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from .commands import fine_tuning, preparation
+from .commands import fine_tuning, planning, preparation
 from .commands.example_files import copy_examples
 from .commands.flags import (
     add_data_flags,
@@ -16,7 +16,7 @@ from .commands.flags import (
     check_data_flags,
     size,
 )
-from .commands.train_request import SUMMARY
+from .commands.train_request import PLAN_SUMMARY, SUMMARY
 from .errors import InputError, LossyExportError, RehearsalError, summary
 from .text.findings import DataFaults
 
@@ -68,7 +68,7 @@ def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
 def _parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="partita-torch",
-        description="Fine-tunes a pretrained model, or prepares models and data for Partita.",
+        description="Plans or fine-tunes a pretrained model, or prepares models and data for Partita.",
     )
     commands = parser.add_subparsers(dest="command", required=True)
     for name, add_flags, text in [
@@ -86,8 +86,9 @@ def _parse(argv: Sequence[str]) -> argparse.Namespace:
         )
         add_flags(own)
         own.set_defaults(sequence_length=128, is_own_command=True)
-    # It has a parser of its own, which asks partita for most of its flags.
+    # These have a parser of their own, which asks partita for most of its flags.
     commands.add_parser("train", help=SUMMARY)
+    commands.add_parser("plan", help=PLAN_SUMMARY)
     text = "copy the examples and their data to a folder"
     own = commands.add_parser("examples", help=text, description=text)
     own.add_argument(
@@ -110,6 +111,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         if words[:1] == ["train"]:
             fine_tuning.run(words[1:])
+        elif words[:1] == ["plan"]:
+            return planning.run(words[1:])
         else:
             flags = _parse(words)
             flags.run(flags)

@@ -78,6 +78,18 @@ def run(
 
     Returns its output, and why it has failed, which is "" if it has not.
     """
+    done, fault = execute(words, folder, text, variables, shows_notes)
+    return done.stdout, fault
+
+
+def execute(
+    words: Sequence[object],
+    folder: Path | None = None,
+    text: str | None = None,
+    variables: Mapping[str, str] | None = None,
+    shows_notes: bool = False,
+) -> tuple["subprocess.CompletedProcess[str]", str]:
+    """As `run`, but returns the exit code and the notes with the output."""
     with ErrorReport() as errors:
         done = subprocess.run(
             list(map(str, words)),
@@ -91,10 +103,9 @@ def run(
             check=False,
         )
     if not done.returncode:
-        return done.stdout, ""
+        return done, ""
     said = (done.stderr or "").strip()
-    fault = errors.text or said or f"exit code {done.returncode}"
-    return done.stdout, fault
+    return done, errors.text or said or f"exit code {done.returncode}"
 
 
 @dataclasses.dataclass

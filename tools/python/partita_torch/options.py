@@ -41,6 +41,7 @@ class TrainOptions:
     hosts = _Flag[str]()
     host_timeout = _Flag[_Number]()
     trust_network = _Flag[bool]()
+    machine = _Flag[Sequence[str]]()
     ranks = _Flag[int]()
     grid = _Flag[int | str]()
     layout = _Flag[str]()

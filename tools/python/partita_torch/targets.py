@@ -10,7 +10,7 @@ from typing import Any
 from . import copies, driver
 from .options import TrainOptions
 
-_FIRST_WITH_BF16 = 80
+FIRST_WITH_BF16 = 80
 _HALVES = "bf16", "fp16"
 
 # With this, `partita train` does not repeat the notes of `find_gpus`.
@@ -74,7 +74,7 @@ def gpu_options(given: TrainOptions, gpus: list[int]) -> dict[str, Any]:
     chosen: dict[str, Any] = {"target": "cpu"}
     if gpus and given.target != "cpu":
         chosen["target"] = "cuda"
-        has_bf16 = min(gpus) >= _FIRST_WITH_BF16
+        has_bf16 = min(gpus) >= FIRST_WITH_BF16
         chosen["precision"] = "bf16" if has_bf16 else "fp16"
         if leaves_ranks_open(given):
             chosen["ranks"] = len(gpus)

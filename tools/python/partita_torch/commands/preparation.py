@@ -50,29 +50,12 @@ def export_model(flags: argparse.Namespace) -> str:
         {} if copies else tensors,
     )
     module, places = loaded.module, loaded.places
-    if vision and pretrained.TEXT_ALONE in loaded.notes:
-        loaded.notes.remove(pretrained.TEXT_ALONE)
-    inputs = pretrained.example_inputs(
-        module,
-        batch=flags.batch or 2,
-        sequence_length=flags.sequence_length,
-        image_size=flags.image_size,
-        target_length=flags.target_length,
-    )
-    task = pretrained.task_of_module(module) or flags.task
-    metadata = {"partita.task": task} if task else {}
+    inputs = _example_inputs(flags, module)
     image = inputs["pixel_values"].shape[1:] if "pixel_values" in inputs else ()
-    metadata["partita.source"] = hub.describe_source(
+    source = hub.describe_source(
         flags.model, loaded, tensors, flags.output, image
     )
-    if head := head_parameters(loaded, task):
-        metadata["partita.head"] = json.dumps(head)
-    if loaded.base_change:
-        metadata["partita.base_change"] = loaded.base_change
-    if not hasattr(module, "pretrained_cfg"):
-        from ..models.checkpoint_keys import describe_keys
-
-        metadata["partita.checkpoint_keys"] = describe_keys(module)
+    metadata = {"partita.source": source}
     if "input_ids" in inputs:
         # A model without tokenizer files takes any data.
         with contextlib.suppress(InputError):
@@ -81,9 +64,101 @@ def export_model(flags: argparse.Namespace) -> str:
             )
     if image and (options := image_options(flags.model, module, image[1:])):
         metadata["partita.image_options"] = options
-    from ..exporter import export
-    from ..models.side_files import place_of, write_side_files
+    inputs, loss = _write_model(flags, loaded, vision, inputs, metadata)
+    from ..models.side_files import write_side_files
 
+    side_folders = write_side_files([*places.values()], flags.output)
+    count = sum(parameter.numel() for parameter in module.parameters())
+    # `partita-torch train` makes these files for itself, and so names none.
+    made = f"exported  {flags.output}:" if flags.is_own_command else "model    "
+    print(f"{made} {type(module).__name__}, {count} weights")
+    if places and flags.is_own_command:
+        folder = next(iter(tensors.values())).file.parent
+        print(f"weights   stay in {folder}; --copy-weights copies them")
+    for side in side_folders:
+        if side.suffix == ".experts":
+            print(f"experts   are stacked in {side}")
+        elif side.suffix == ".decoded":
+            print(f"weights   in MXFP4 or FP8 are decoded in {side}")
+        else:
+            print(f"weights   that span two shards are joined in {side}")
+    if loaded.fresh:
+        layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
+        print(f"new       {', '.join(layers)}, which --lora trains in full")
+    for name, value in inputs.items() if flags.is_own_command else ():
+        shape = [flags.batch or "batch", *value.shape[1:]]
+        print(f"input     {name} [{', '.join(map(str, shape))}]")
+    if "partita.image_options" in metadata:
+        print(f"images    {metadata['partita.image_options']}")
+    if loss and flags.is_own_command:
+        print(f"compile   with {loss}")
+    for note in loaded.notes:
+        print(f"note: {note}")
+    return loss
+
+
+def export_without_weights(
+    flags: argparse.Namespace, repeat_blocks: bool = True
+) -> tuple[hub.Pretrained, dict[str, Any], str]:
+    """Writes a model that can be planned, into a folder of its own.
+
+    Returns the module, an example of its inputs, and the flags of its loss.
+    """
+    from ..models.weightless import stand_in_weights
+
+    vision = load_vision(flags)
+    loaded = pretrained.load_for_tracing(
+        flags.model,
+        flags.task,
+        flags.num_labels,
+        flags.seed,
+        flags.vocab_size,
+        stored=None,
+    )
+    config = pretrained.find_config(flags.model)
+    source = stand_in_weights(loaded, config, flags.output.parent)
+    inputs = _example_inputs(flags, loaded.module)
+    metadata = {"partita.source": source}
+    return loaded, *_write_model(
+        flags, loaded, vision, inputs, metadata, repeat_blocks
+    )
+
+
+def _example_inputs(flags: argparse.Namespace, module: Any) -> dict[str, Any]:
+    return pretrained.example_inputs(
+        module,
+        batch=flags.batch or 2,
+        sequence_length=flags.sequence_length,
+        image_size=flags.image_size,
+        target_length=flags.target_length,
+    )
+
+
+def _write_model(
+    flags: argparse.Namespace,
+    loaded: hub.Pretrained,
+    vision: Any,
+    inputs: dict[str, Any],
+    metadata: dict[str, str],
+    repeat_blocks: bool = False,
+) -> tuple[dict[str, Any], str]:
+    """Returns the inputs that the graph has in the end, and the flags of its loss."""
+    from ..exporter import export
+    from ..models.side_files import place_of
+
+    module, places = loaded.module, loaded.places
+    if vision and pretrained.TEXT_ALONE in loaded.notes:
+        loaded.notes.remove(pretrained.TEXT_ALONE)
+    task = pretrained.task_of_module(module) or flags.task
+    metadata = ({"partita.task": task} if task else {}) | metadata
+    if head := head_parameters(loaded, task):
+        metadata["partita.head"] = json.dumps(head)
+    if loaded.base_change:
+        metadata["partita.base_change"] = loaded.base_change
+    if not hasattr(module, "pretrained_cfg"):
+        from ..models.checkpoint_keys import describe_keys
+
+        metadata["partita.checkpoint_keys"] = describe_keys(module)
     with contextlib.ExitStack() as undo:
         if vision:
             inputs = vision.example(flags.sequence_length)
@@ -114,38 +189,18 @@ def export_model(flags: argparse.Namespace) -> str:
             dropout=not flags.no_dropout,
             dynamic_batch=not flags.batch and not vision,
             strict=not flags.no_strict,
+            repeat_blocks=repeat_blocks,
             metadata=metadata,
             stored={n: place_of(t, flags.output) for n, t in places.items()},
         )
-    side_folders = write_side_files([*places.values()], flags.output)
-    count = sum(parameter.numel() for parameter in module.parameters())
-    # `partita-torch train` makes these files for itself, and so names none.
-    made = f"exported  {flags.output}:" if flags.is_own_command else "model    "
-    print(f"{made} {type(module).__name__}, {count} weights")
-    if places and flags.is_own_command:
-        folder = next(iter(tensors.values())).file.parent
-        print(f"weights   stay in {folder}; --copy-weights copies them")
-    for side in side_folders:
-        if side.suffix == ".experts":
-            print(f"experts   are stacked in {side}")
-        elif side.suffix == ".decoded":
-            print(f"weights   in MXFP4 or FP8 are decoded in {side}")
-        else:
-            print(f"weights   that span two shards are joined in {side}")
-    if loaded.fresh:
-        layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
-        print(f"new       {', '.join(layers)}, which --lora trains in full")
-    for name, value in inputs.items() if flags.is_own_command else ():
-        shape = [flags.batch or "batch", *value.shape[1:]]
-        print(f"input     {name} [{', '.join(map(str, shape))}]")
-    if "partita.image_options" in metadata:
-        print(f"images    {metadata['partita.image_options']}")
-    loss = pretrained.loss_flags(module, task) if task else ""
-    if loss and flags.is_own_command:
-        print(f"compile   with {loss}")
-    for note in loaded.notes:
-        print(f"note: {note}")
-    return loss
+    return inputs, pretrained.loss_flags(module, task) if task else ""
+
+
+def options_of(flags: str) -> dict[str, str]:
+    """Turns the flags of a loss into keys and values."""
+    words = flags.split()
+    keys = (each.lstrip("-").replace("-", "_") for each in words[::2])
+    return dict(zip(keys, words[1::2], strict=True))
 
 
 def tokenize(flags: argparse.Namespace) -> data_folder.Summary:

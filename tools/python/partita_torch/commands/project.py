@@ -80,12 +80,7 @@ class Project:
         # These are the lengths of the training samples, as TooLong has them.
         self._counts: list[list[int]] = []
         self.has_preferences = bool(self._own.preferences)
-        source = hub.find_file(self._own.model, "config.json")
-        if not source:
-            raise InputError(
-                f"cannot find the model '{self._own.model}'; expected a Hugging "
-                "Face Hub name or a folder with a config.json"
-            )
+        source = hub.require_config(self._own.model)
         # The Hub's cache has a folder for each commit, which fills as files are needed.
         is_local = Path(self._own.model).is_dir()
         self._model_digest = (
@@ -263,9 +258,7 @@ class Project:
 
         def make(folder: Path) -> dict[str, Any]:
             flags.output = folder / f"{name}.onnx"
-            words = preparation.export_model(flags).split()
-            keys = (each.lstrip("-").replace("-", "_") for each in words[::2])
-            return dict(zip(keys, words[1::2], strict=True))
+            return preparation.options_of(preparation.export_model(flags))
 
         inputs = [
             name,

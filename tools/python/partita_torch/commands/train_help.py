@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Prints the help of `partita-torch train`: short, whole, or on one topic."""
+"""Prints the help of `partita-torch train` and `plan`: short, whole, or on one topic."""
 
 import argparse
 from collections.abc import Iterable
@@ -48,6 +48,16 @@ PASSED_FLAGS = {
     "--hosts": ("HOST,...", "train on these machines (default: this one)"),
     "--run-dir": ("DIR", "where the results go (default: MODEL.run)"),
     "--restart": (None, "start over instead of resuming"),
+}
+# `partita-torch plan` shows these.
+PLANNED_FLAGS = {
+    "--machine": (
+        "MACHINE",
+        "the cluster (see partita machines); repeat it to compare clusters",
+    ),
+    **{name: PASSED_FLAGS[name] for name in ("--lora", "--batch", "--loss")},
+    "-o": ("FILE", "write the plan file, for --plan"),
+    "--html": ("FILE", "write the plan's report as a page"),
 }
 # The short help adds these flags of other sections.
 _BORROWED = {

@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Reads the command line and the config file of `partita-torch train`."""
+"""Reads the command line and the config file of `partita-torch train` and `plan`."""
 
 import argparse
 import dataclasses
@@ -22,6 +22,7 @@ from .flags import (
 )
 
 SUMMARY = "export, tokenise and train, with the defaults of fine-tuning"
+PLAN_SUMMARY = "say whether and how fast train would run on a cluster"
 
 # These are Trainer's and TRL's names for the flags of export and tokenize.
 _COUNTERPARTS = {
@@ -44,6 +45,8 @@ class TrainRequest:
     words: list[str]
     # This has the options of `partita train` from the words and the config file.
     given: TrainOptions
+    # By the keys of `own`, these are the actions that read them.
+    actions: Mapping[str, argparse.Action]
 
 
 class _Pass(argparse.Action):
@@ -68,9 +71,9 @@ def _add_passed(
     )
 
 
-def _make_parser() -> tuple[
-    argparse.ArgumentParser, dict[str, argparse.Action]
-]:
+def _make_parser(
+    plans: bool,
+) -> tuple[argparse.ArgumentParser, dict[str, argparse.Action]]:
     """Also returns the actions of the command's own flags, by their keys."""
     parser = argparse.ArgumentParser(
         prog="partita-torch train",
@@ -81,17 +84,22 @@ def _make_parser() -> tuple[
         add_help=False,
     )
     common = parser.add_argument_group(train_help.COMMON)
-    passed = driver.list_options()
-    for name, (metavar, text) in train_help.PASSED_FLAGS.items():
+    passed, shown = driver.list_options(), train_help.PASSED_FLAGS
+    model_help = "Hugging Face Hub name, or a folder"
+    data_help = (
+        "text, CSV, JSON or Parquet files, or a folder of images or arrays"
+    )
+    if plans:
+        parser.prog, parser.description = "partita-torch plan", PLAN_SUMMARY
+        parser.usage = "%(prog)s MODEL [DATA...] --machine MACHINE [flags]"
+        shown = train_help.PLANNED_FLAGS
+        model_help = "Hugging Face Hub name, a folder, or a config.json"
+        data_help = "files for the printed command; the plan does not read them"
+    for name, (metavar, text) in shown.items():
         _add_passed(common, name, passed[name], metavar=metavar, help=text)
     add = parser.add_argument
-    add("model", nargs="?", help="Hugging Face Hub name, or a folder")
-    add(
-        "data",
-        type=Path,
-        nargs="*",
-        help="text, CSV, JSON or Parquet files, or a folder of images or arrays",
-    )
+    add("model", nargs="?", help=model_help)
+    add("data", type=Path, nargs="*", help=data_help)
     add = common.add_argument
     add(
         "--config",
@@ -110,7 +118,8 @@ def _make_parser() -> tuple[
     shapes = parser.add_argument_group("shapes")
     add_shape_flags(
         shapes,
-        length="the longest sample's, and at least 1024 if packed, else 128",
+        length=("" if plans else "the longest sample's, and at least ")
+        + "1024 if packed, else 128",
     )
     add = shapes.add_argument
     add(
@@ -238,9 +247,9 @@ def _read_config(
     return given
 
 
-def parse(argv: Sequence[str]) -> TrainRequest:
-    """Exits with 2 for wrong usage."""
-    parser, own = _make_parser()
+def parse(argv: Sequence[str], plans: bool = False) -> TrainRequest:
+    """Exits with 2 for wrong usage. With `plans`, the command is `plan`."""
+    parser, own = _make_parser(plans)
     flags, unknown = parser.parse_known_intermixed_args(argv)
     words = [
         name if value is None else f"{name}={value}"
@@ -255,7 +264,12 @@ def parse(argv: Sequence[str]) -> TrainRequest:
         given = _read_config(flags, words, own)
     except InputError as error:
         parser.error(str(error))
-    if not flags.model or not flags.data:
+    if plans and not (flags.model and given.machine):
+        parser.error(
+            "expected a model and a machine, such as: Qwen/Qwen3-8B --machine "
+            "8xh100; partita machines explains the forms of a machine"
+        )
+    if not plans and not (flags.model and flags.data):
         parser.error(
             "expected a model and its data, such as: HuggingFaceTB/SmolLM2-135M-Instruct chats.jsonl"
         )
@@ -265,4 +279,4 @@ def parse(argv: Sequence[str]) -> TrainRequest:
     if flags.no_strict:
         # The importer has refusals that name this flag, too.
         words.append("--no-strict")
-    return TrainRequest(parser, flags, words, given)
+    return TrainRequest(parser, flags, words, given, own)

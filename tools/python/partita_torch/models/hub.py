@@ -94,8 +94,19 @@ def find_file(name: str, file: str) -> Path | None:
     from transformers.utils import cached_file
 
     with contextlib.suppress(OSError, ValueError):
-        return Path(cached_file(name, file))
+        # For a folder without config.json, this returns None.
+        if found := cached_file(name, file):
+            return Path(found)
     return None
+
+
+def require_config(name: str) -> Path:
+    if file := find_file(name, "config.json"):
+        return file
+    raise InputError(
+        f"cannot find the model '{name}'; expected a Hugging Face Hub name or "
+        "a folder with a config.json"
+    )
 
 
 def stored_tensors(name: str) -> dict[str, StoredTensor]:

@@ -97,9 +97,12 @@ def load_for_tracing(
     num_labels: int | None,
     seed: int,
     vocab_size: int | None,
-    stored: dict[str, StoredTensor],
+    stored: dict[str, StoredTensor] | None,
 ) -> Pretrained:
-    """As load_pretrained, but leaves the tensors of `stored` in their files."""
+    """As load_pretrained, but leaves the tensors of `stored` in their files.
+
+    If that is None, no file of weights is opened or downloaded.
+    """
     if task is not None and task not in TASKS:
         raise InputError(f"task '{task}' is not one of {', '.join(TASKS)}")
     if num_labels and task and task.endswith("-lm"):
@@ -114,7 +117,7 @@ def load_for_tracing(
         ):
             torch.default_generator.manual_seed(seed)
             if is_timm:
-                loaded = _load_timm(name, task, num_labels)
+                loaded = _load_timm(name, task, num_labels, stored is not None)
             else:
                 loaded = _load_transformers(name, task, num_labels, stored)
             if vocab_size:
@@ -125,8 +128,9 @@ def load_for_tracing(
     except Exception as error:
         raise InputError(
             f"cannot load '{name}': {summary(error)}; expected a Hugging Face "
-            "Hub name (timm/NAME for timm) or a folder with config.json and "
-            "weights"
+            "Hub name (timm/NAME for timm) or a folder with config.json"
+            + " and weights"
+            * (stored is not None)
         ) from error
 
 
@@ -177,14 +181,14 @@ def example_inputs(
     return {"pixel_values": torch.zeros(batch, channels, *size)}
 
 
-def without_weights(kind: Any, config: Any) -> Any:
+def without_weights(kind: Any, config: Any, **options: Any) -> Any:
     """Builds a transformers model, or that of an Auto class, on the meta device."""
     import torch
 
     config = copy.deepcopy(config)
     with torch.device("meta"), torch.random.fork_rng(devices=[]):
         if hasattr(kind, "from_config"):
-            return kind.from_config(config, trust_remote_code=False)
+            return kind.from_config(config, trust_remote_code=False, **options)
         return kind(config)
 
 
@@ -305,7 +309,7 @@ def _read_config(name: str) -> Any:
 
 
 def _load_timm(
-    name: str, task: str | None, num_labels: int | None
+    name: str, task: str | None, num_labels: int | None, has_weights: bool
 ) -> Pretrained:
     import timm
 
@@ -313,7 +317,7 @@ def _load_timm(
         raise InputError(f"'{name}' classifies images; drop --task {task}")
     source = "local-dir" if Path(name).is_dir() else "hf-hub"
     module = timm.create_model(
-        f"{source}:{name}", pretrained=True, num_classes=num_labels
+        f"{source}:{name}", pretrained=has_weights, num_classes=num_labels
     )
     config = module.pretrained_cfg
     if module.num_classes == config["num_classes"]:
@@ -357,7 +361,7 @@ def _load_transformers(
     name: str,
     task: str | None,
     num_labels: int | None,
-    stored: dict[str, StoredTensor],
+    stored: dict[str, StoredTensor] | None,
 ) -> Pretrained:
     import transformers
 
@@ -373,8 +377,12 @@ def _load_transformers(
     # Decoders find the last token of a sample by the padding behind it.
     is_padded = is_model_token(config, getattr(text, "pad_token_id", None))
     if task == "text-classification" and not is_padded:
-        text.pad_token_id = pad_id(config, load_tokenizer(name))
+        text.pad_token_id = (
+            0 if stored is None else pad_id(config, load_tokenizer(name))
+        )
         config.pad_token_id = text.pad_token_id
+    if stored is None:
+        return _build_empty(name, auto, config, task, num_labels)
     base = base_of(name)
     if base != name:
         # The adapter is merged in memory, and the base may be stored otherwise.
@@ -390,6 +398,23 @@ def _load_transformers(
     require_backbone(name, loaded, keeps_head)
     if has_adapter(name):
         apply_adapter(name, loaded)
+    return loaded
+
+
+def _build_empty(
+    name: str, auto: Any, config: Any, task: str, num_labels: int | None
+) -> Pretrained:
+    """Returns the module that loading would give, with weights on the meta device."""
+    import torch
+
+    from .weightless import complete_empty
+
+    _prepare_quantization(name, config)
+    vars(config).pop("quantization_config", None)
+    module = without_weights(auto, config, dtype=torch.float32)
+    loaded = complete_empty(module, bool(num_labels) or task != task_of(config))
+    if _is_multimodal(config, type(module).__name__):
+        loaded.notes.append(TEXT_ALONE)
     return loaded
 
 

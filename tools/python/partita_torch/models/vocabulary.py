@@ -29,7 +29,8 @@ def grow_vocabulary(name: str, loaded: Pretrained, size: int) -> None:
     for key, tensor in loaded.places.items():
         if tensor.shape[0] == rows:
             before[key].data = tensor.read().float()
-    module.resize_token_embeddings(size)
+    has_values = not module.get_input_embeddings().weight.is_meta
+    module.resize_token_embeddings(size, mean_resizing=has_values)
     for key, weight in module.named_parameters(remove_duplicate=False):
         if weight.shape != shapes.get(key):
             loaded.places.pop(key, None)

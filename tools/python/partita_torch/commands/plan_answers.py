@@ -1,0 +1,198 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Runs `partita plan`, and reads its CSV and its plan file."""
+
+import csv
+import dataclasses
+import itertools
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from .. import driver
+from ..errors import InputError
+from ..options import TrainOptions
+from ..targets import FIRST_WITH_BF16
+
+_STRING = r'"([^"]*)"'
+_GROUP = re.compile(
+    rf"#dist\.devices<{_STRING}, nodes = (\d+), devices = (\d+)"
+    r'((?:"[^"]*"|array<[^>]*>|[^">])*)>'
+)
+_CPU_PRESETS = "cpu-core", "knl"
+_SMALLEST_MODEL = """
+<ir_version: 10, opset_import: ["" : 20]>
+probe (float[batch, 2] x) => (float[batch, 2] y) <float[2, 2] w = {1, 2, 3, 4}> {
+  y = MatMul (x, w)
+}"""
+
+
+@dataclasses.dataclass
+class Answer:
+    job: TrainOptions
+    # This says why the job does not fit, and what would.
+    refusal: str = ""
+    # This is the chosen plan's row in the table of plans.
+    step: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    plan: Mapping[str, Any] = dataclasses.field(default_factory=dict)
+    # These lines of the report and of its standard error are only passed on.
+    remarks: Sequence[str] = ()
+    notes: Sequence[str] = ()
+
+    @property
+    def machine(self) -> str:
+        assert self.job.machine
+        return self.job.machine[0]
+
+    def rate(self) -> float:
+        """Returns the samples per second, of which the table has few digits."""
+        assert self.job.batch
+        return 1e3 * self.job.batch / float(self.step["step ms"])
+
+    def describe(self, tokens: int) -> Iterator[str]:
+        if not self.step:
+            yield f"fits      no, not on {self.machine}"
+            yield f"reason    {self.refusal}"
+            return
+        yield f"fits      yes, on {self.machine}, with {self._memory()} on the fullest device"
+        yield f"plan      {self._choices()}"
+        batch = (
+            f"{self.job.batch} x {tokens} tokens"
+            if tokens
+            else f"{self.job.batch} samples"
+        )
+        yield (
+            f"speed     {self._speed(tokens)} {_unit(tokens)}, simulated; a step "
+            f"of {batch} takes {float(self.step['step ms']):,.1f} ms"
+        )
+
+    def cells(self, tokens: int) -> list[str]:
+        if not self.step:
+            return [self.machine, "no", "", "", self.refusal]
+        figures = self._speed(tokens), self._memory(), self._choices()
+        return [self.machine, "yes", *figures]
+
+    def _speed(self, tokens: int) -> str:
+        rate = self.rate() * (tokens or 1)
+        return f"{rate:,.0f}" if rate >= 100 else f"{rate:.3g}"
+
+    def _memory(self) -> str:
+        size = float(self.step["memory MB"])
+        return f"{size / 1e3:.1f} GB" if size >= 1e3 else f"{size:.1f} MB"
+
+    def _choices(self) -> str:
+        plan, parts = self.plan, [f"grid {self.step['grid']}"]
+        if stages := plan.get("pipeline"):
+            parts.append(f"{stages} stages")
+        if stage := plan.get("zero"):
+            parts.append(f"ZeRO {stage}")
+        if sizes := plan.get("micro_batch"):
+            parts.append(f"micro-batches of {max(sizes)}")
+        savings = dict(
+            recompute="recomputation",
+            offload="offloading",
+            row_slice="row slices",
+        )
+        parts += [name for key, name in savings.items() if plan.get(key)]
+        return "; ".join(parts)
+
+
+def _unit(tokens: int) -> str:
+    return "tokens/s" if tokens else "samples/s"
+
+
+def table_of(answers: Sequence[Answer], tokens: int) -> Iterator[str]:
+    heads = ["machine", "fits", _unit(tokens), "memory", "plan"]
+    rows = [heads, *(each.cells(tokens) for each in answers)]
+    widths = [max(len(row[i]) for row in rows) for i in range(len(heads))]
+    for row in rows:
+        cells = zip(row, "<<>><", widths, strict=True)
+        yield "  ".join(f"{x:{side}{n}}" for x, side, n in cells).rstrip()
+
+
+def _run(
+    words: Sequence[object], options: Mapping[str, Any]
+) -> tuple["subprocess.CompletedProcess[str]", str]:
+    line = driver.command_line([*words], options)
+    return driver.execute(line, text=driver.config_text(options))
+
+
+@dataclasses.dataclass
+class Cluster:
+    # This has one compute capability that stands for all GPUs, if there are any.
+    gpus: list[int]
+    hosts: int
+    devices: int
+
+
+def describe_machine(machine: str, folder: Path) -> Cluster:
+    """Compiles a trifle for `machine`, whose IR lists the groups of devices."""
+    import onnx.parser
+
+    onnx.save(onnx.parser.parse_model(_SMALLEST_MODEL), folder / "probe.onnx")
+    words = ["compile", folder / "probe.onnx", "--emit=plan", "--ranks=1"]
+    options = dict(machine=machine, batch=1, search="off", target="cuda")
+    capability = FIRST_WITH_BF16
+    done, fault = _run(words, options | {"precision": "bf16"})
+    # The compiler refuses bf16 for older GPUs.
+    if fault:
+        capability -= 1
+        done, fault = _run(words, options)
+    if fault:
+        raise InputError(fault)
+    found = Cluster([capability], 0, 0)
+    named = set()
+    for kind, nodes, devices, rest in _GROUP.findall(done.stdout):
+        if kind in _CPU_PRESETS or ", cores = " in rest:
+            found.gpus = []
+        # Groups with the same host are one node.
+        host = re.search(f", host = {_STRING}", rest)
+        found.hosts += 0 if host and host[1] in named else int(nodes)
+        named.add(host and host[1])
+        found.devices += int(nodes) * int(devices)
+    return found
+
+
+def ask(
+    model: Path, job: TrainOptions, devices: int, outputs: Mapping[str, str]
+) -> Answer:
+    """`outputs` has the user's -o and --html.
+
+    Raises:
+        InputError: The job has a fault on any machine.
+    """
+    file = model.with_name("plan.json")
+    words: list[object] = ["plan", model, "--csv", "-o", file]
+    words += [f"--html={outputs['--html']}"] if "--html" in outputs else []
+    done, fault = _run(words, job.flags)
+    if fault:
+        # Only what goes away with the machine is a matter of fitting.
+        anywhere = job.without("machine") | {"search": "off"}
+        if not (job.grid or job.plan):
+            anywhere = anywhere.with_defaults(ranks=devices)
+        check = ["compile", model, "--emit=plan-file"]
+        if done.returncode != 1 or _run(check, anywhere.flags)[1] == fault:
+            raise InputError(fault)
+        return Answer(job, refusal=fault)
+    lines = done.stdout.splitlines()
+    # The last comment before a table is its title.
+    *remarks, _ = itertools.takewhile(lambda x: x.startswith("#"), lines)
+    rows = csv.reader(x for x in lines if not x.startswith("#"))
+    heads = next(row for row in rows if row[:2] == ["plan", "grid"])
+    step = dict(zip(heads, next(rows), strict=True))
+    if not step["step ms"]:
+        size = f"{step['memory MB']} MB"
+        return Answer(job, refusal=f"the plan needs {size} on a device")
+    if "-o" in outputs:
+        shutil.copyfile(file, outputs["-o"])
+    return Answer(
+        job,
+        step=step,
+        plan=json.loads(file.read_bytes()),
+        remarks=[each.removeprefix("# ") for each in remarks],
+        notes=done.stderr.splitlines(),
+    )
