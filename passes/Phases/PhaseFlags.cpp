@@ -7,6 +7,7 @@
 
 #include "passes/Phases/PhaseFlags.h"
 #include "mlir/Pass/PassRegistry.h"
+#include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "passes/Phases/DebugOutput.h"
 #include "passes/Plan/Request/OptionBinder.h"
 #include "passes/Plan/Request/PlanFlags.h"
@@ -42,10 +43,12 @@ static std::string parseNetwork(StringRef given, PipelineOptions &options) {
 
 void bindMachineOption(CommandLine &line, PipelineOptions &options) {
   line.text("--machine", "FILE",
-            "the cluster to plan for (see partita machines); a plan that "
-            "exceeds its devices or memory is refused",
-            options.machineFile, CommandLine::Path::input)
-      .common("the cluster to plan for (see partita machines)");
+            "the cluster to plan for, as a machine file or a short form such "
+            "as 8xh100 or 4x2xrtx-4090,10GbE (see partita machines); a plan "
+            "that exceeds its devices or memory is refused",
+            options.machineFile)
+      .naming(CommandLine::Path::input, cost::isShortForm)
+      .common("the cluster, as a file or in short: 8xh100");
 }
 
 void bindTargetOption(CommandLine &line, PipelineOptions &options) {

@@ -57,8 +57,8 @@ partita_add_fuzzed(Plan passes/Plan/Request
   PlanReader.cpp SplitText.cpp SyncText.cpp
   BUILT Layouts Machine ${dialects} LINK ${compiler})
 partita_add_fuzzed(Machine passes/Analysis/Calibration
-  Calibration.cpp Curves.cpp Kriging.cpp LinkCurves.cpp MachineFile.cpp
-  MachineReader.cpp
+  Calibration.cpp Curves.cpp Ethernet.cpp Kriging.cpp LinkCurves.cpp
+  MachineFile.cpp MachineReader.cpp MachineShortForm.cpp
   BUILT Cost Machine ${dialects} LINK ${compiler})
 
 partita_add_fuzzer(calibration CalibrationFuzzer.cpp Machine)
@@ -69,5 +69,6 @@ partita_add_fuzzer(npz NpzFuzzer.cpp Npz)
 partita_add_fuzzer(onnx OnnxFuzzer.cpp Onnx)
 partita_add_fuzzer(plan PlanFuzzer.cpp Plan)
 partita_add_fuzzer(safetensors SafetensorsFuzzer.cpp Io)
+partita_add_fuzzer(short_form ShortFormFuzzer.cpp Machine)
 target_compile_definitions(fuzz-machine PRIVATE
   PARTITA_CALIBRATION="${root}/test/Inputs/calibration.json")

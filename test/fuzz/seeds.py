@@ -54,6 +54,12 @@ def machine():
     yield from embedded("yaml")
 
 
+def short_form():
+    yield b"64xh100"
+    yield b"2x1xrtx-4090+2x3090:20GB@0.25,2.5GbE:20ms"
+    yield b"8xh100,2x8xa100:40GB,infiniband-200:node,pcie-5"
+
+
 def plan():
     yield from encodings(RELEASED / "plan.json")
     yield from (text for text in embedded("json") if b'"version"' in text)
@@ -131,6 +137,7 @@ def models():
 
 def main():
     makers = machine, plan, calibration, checkpoint, npy, npz, safetensors
+    makers += (short_form,)
     for reader, make in [("onnx", models), *((f.__name__, f) for f in makers)]:
         folder = Path(sys.argv[1], reader)
         folder.mkdir(parents=True, exist_ok=True)

@@ -7,6 +7,7 @@
 
 #include "tools/frontend/ModelFlags.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "passes/Phases/PhaseFlags.h"
 #include "passes/Plan/Request/OptionBinder.h"
 #include "passes/Plan/Request/PlanFlags.h"
@@ -102,7 +103,9 @@ std::string addInit(StringRef given, nn::ImportOptions &options) {
 std::string addMachines(StringRef path, std::vector<cost::Machine> &all) {
   std::vector<cost::Machine> machines;
   if (llvm::Error error = cost::loadMachines(path).moveInto(machines))
-    return "a machine file; " + toString(std::move(error));
+    return (cost::isShortForm(path.str()) ? "an existing file or a short form; "
+                                          : "a machine file; ") +
+           toString(std::move(error));
   warnOfCalibrations(machines);
   llvm::append_range(all, machines);
   return "";

@@ -558,7 +558,7 @@ static int buildThroughCache(Compilation &line, const frontend::Model &model,
   // The options of a config file are listed one by one.
   for (const auto &[name, value] : line.givenOptions)
     if (name != "--config" && name != "--quiet")
-      flags.push_back({name, value, line.find(name)->path});
+      flags.push_back({name, value, line.find(name)->pathOf(value)});
   line.build.isLibrary |= line.options.pipeline.function.isWanted;
   line.isIntermediate = true;
   const launch::CachedBuild cached{

@@ -7,6 +7,7 @@
 
 #include "Config.h"
 #include "ConfigReader.h"
+#include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "passes/Train/RuleText.h"
 #include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
@@ -230,8 +231,14 @@ occurrencesOf(const Option &option, const ConfigEntry &entry, StringRef file) {
     values.resize(1);
   }
   for (ConfigValue &value : values)
-    if (Path kind = option.pathOf(value.text); kind != Path::none)
+    if (option.name == "--machine" && cost::looksLikeShortForm(value.text)) {
+      // A file of that name wins, and it would lie beside the config file.
+      if (std::string path = resolve(value.text, file);
+          llvm::sys::fs::is_regular_file(path))
+        value.text = path;
+    } else if (Path kind = option.pathOf(value.text); kind != Path::none) {
       value.text = followMove(resolve(value.text, file), kind, file);
+    }
   return values;
 }
 

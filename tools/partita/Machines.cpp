@@ -9,6 +9,7 @@
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "runtime/text/Quantity.h"
 #include "tools/frontend/ThisHost.h"
 #include "tools/launcher/Hosts/Survey.h"
@@ -20,6 +21,16 @@ namespace partita::driver {
 namespace {
 
 constexpr char kFormat[] = R"(
+--machine takes a short form, and partita machines 8xh100 prints its file:
+
+  8xh100                  one host with 8 cards; 64xh100 is 8 such hosts
+  4x2xrtx-4090            4 hosts with 2 cards each
+  rtx-4090+2xrtx-3090     unequal cards in one host
+  8xh100,2x8xa100         unequal hosts
+  8xa100:40GB@1.50        a card's memory, and its price for an hour
+  4x8xh100,100GbE,pcie-5  the links between the hosts and inside them
+  2x1xl4,1GbE:20ms        a link's latency; :node or :device says who has a port
+
 A machine file is YAML:
 
   name: four machines with two cards each
@@ -204,14 +215,26 @@ int printDetected(const launch::HostList &hosts,
   return kSuccess;
 }
 
+int printShortForm(const std::string &text) {
+  llvm::Expected<cost::ExpandedShortForm> form = cost::expandShortForm(text);
+  if (!form)
+    return fail("found '" + text +
+                "', expected an existing file or a short form; " +
+                toString(form.takeError()));
+  llvm::outs() << "# " << form->meaning << '\n' << form->file;
+  return kSuccess;
+}
+
 } // namespace
 
 int runMachines(const Words &words) {
   Command line(
       "machines",
-      "[FILE]\n       partita machines --detect [--hosts HOST,...] > FILE",
+      "[FILE | SHORT-FORM]\n       partita machines --detect [--hosts "
+      "HOST,...] > FILE",
       "Lists the device and link presets of machine files, or checks and "
-      "summarizes a machine file. Presets come from data sheets; for measured "
+      "summarizes a machine file. For a short form such as 8xh100, it prints "
+      "the machine file. Presets come from data sheets; for measured "
       "figures, use partita profile.");
   bool isThisHost = false;
   line.toggle(
@@ -265,6 +288,8 @@ int runMachines(const Words &words) {
     listPresets();
     return kSuccess;
   }
+  if (cost::isShortForm(line.operands.front()))
+    return printShortForm(line.operands.front());
   auto machines = cost::loadMachines(line.operands.front());
   if (!machines)
     return fail(toString(machines.takeError()));

@@ -10,6 +10,7 @@
 #include "StoredFlags.h"
 #include "codegen/Program/LinkedLibraries.h"
 #include "dialects/Partita/PartitaDialect.h"
+#include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "passes/Analysis/Cost/PlannedCudnn.h"
 #include "passes/Phases/PhaseFlags.h"
 #include "passes/Train/RuleText.h"
@@ -250,7 +251,20 @@ std::optional<int> ModelCommand::parse(const Words &words) {
       !adoptRequest(*this, operands.back()))
     return kFailure;
   completeMachines();
+  if (!code &&
+      !llvm::is_contained(llvm::make_first_range(givenOptions), "--quiet"))
+    for (const std::string &meaning : describeShortForms())
+      llvm::errs() << "partita: note: " << meaning << '\n';
   return code;
+}
+
+Words ModelCommand::describeShortForms() const {
+  Words meanings;
+  for (const auto &[name, value] : givenOptions)
+    if (name == "--machine" && cost::isShortForm(value))
+      if (auto form = llvm::expectedToOptional(cost::expandShortForm(value)))
+        meanings.push_back(form->meaning);
+  return meanings;
 }
 
 void ModelCommand::completeMachines() {

@@ -33,6 +33,8 @@ struct ModelCommand : Command {
   /// use, and gives the first machine to `options` and the target to `build`.
   /// Call it once after parsing.
   void completeMachines();
+  /// Returns a sentence for each short form of --machine, with its assumptions.
+  Words describeShortForms() const;
   /// What is wrong with the options taken together, or "".
   std::string check() const;
   /// Makes `options` those of the leading shape. Call it once, when the model

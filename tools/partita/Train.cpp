@@ -291,6 +291,8 @@ int train(Command &line, Compilation &compiler, DriverTraining &training) {
     return line.usageError(conflict);
   if (std::string error = compiler.settleEntries(); !error.empty())
     return line.usageError(error);
+  for (const std::string &meaning : compiler.describeShortForms())
+    training.say("machine", meaning);
   // Importing may take long, and the run would stop an earlier job of its own.
   llvm::Expected<std::string> refusal = launch::foreseeNetwork(training);
   if (!refusal || !refusal->empty())

@@ -9,6 +9,7 @@
 #include "mlir/IR/AsmState.h"
 #include "mlir/IR/DialectResourceBlobManager.h"
 #include "passes/Analysis/Calibration/Curves.h"
+#include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "runtime/text/Spelling.h"
 #include "runtime/text/TextFile.h"
 #include "llvm/ADT/StringExtras.h"
@@ -82,11 +83,20 @@ readMachines(StringRef bytes, StringRef name, CalibrationLoader load) {
 }
 
 llvm::Expected<std::vector<Machine>> loadMachines(StringRef path) {
+  // Every --machine comes here, so all commands take a short form.
+  if (isShortForm(path.str())) {
+    llvm::Expected<ExpandedShortForm> expanded = expandShortForm(path);
+    if (!expanded)
+      return expanded.takeError();
+    return readMachines(expanded->file, path);
+  }
   std::string bytes;
   if (std::error_code failure =
           readUpTo(path.str(), kLargestMachineFile, bytes))
-    return llvm::createStringError("cannot read the machine file '" + path +
-                                   "': " + failure.message());
+    return llvm::createStringError(
+        "cannot read the machine file '" + path + "': " + failure.message() +
+        (failure == std::errc::no_such_file_or_directory ? suggestMachine(path)
+                                                         : ""));
   return readMachines(bytes, path);
 }
 

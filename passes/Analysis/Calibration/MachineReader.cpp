@@ -14,6 +14,7 @@
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/Machine.h"
 #include "passes/Analysis/Calibration/Curves.h"
+#include "passes/Analysis/Calibration/Ethernet.h"
 #include "passes/Analysis/Calibration/SharedHosts.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
@@ -25,7 +26,6 @@
 #include "llvm/Support/Regex.h"
 #include "llvm/Support/SourceMgr.h"
 #include "llvm/Support/YAMLParser.h"
-#include <cmath>
 #include <cstring>
 #include <set>
 
@@ -39,33 +39,6 @@ using llvm::yaml::Node;
 
 constexpr size_t kLargestDocument = 1 << 20;
 constexpr int64_t kMostNodes = 1 << 20;
-
-/// The link that a name like "10GbE" or "2.5 GbE" means. A rate without a
-/// preset has the latency of the next slower preset.
-std::optional<LinkKind> ethernetLink(StringRef name) {
-  std::string hint, folded = foldKeyword(name);
-  StringRef word = folded;
-  if (!word.ends_with("be") && !word.ends_with("ge") &&
-      !word.ends_with("ethernet"))
-    return std::nullopt;
-  std::optional<double> rate =
-      parseQuantity(llvm::isAlpha(word.front()) ? "1" + name.str() : name.str(),
-                    Unit::bytesPerSecond, hint);
-  if (!rate)
-    return std::nullopt;
-  LinkKind link = *findLinkKind("ethernet-1");
-  // The name gives the line rate, of which the presets carry the same share.
-  double gigabits = 8e-9 * *rate, payload = gigabits / link.cost.beta;
-  for (const LinkKind &kind : linkKinds())
-    if (StringRef(kind.name).starts_with("ethernet-") &&
-        kind.cost.beta * payload > 1 - 1e-9)
-      link = kind;
-  if (std::abs(link.cost.beta * payload - 1) > 1e-9) {
-    link.name = formatDecimals(gigabits, 6) + "GbE";
-    link.cost.beta = 1 / payload;
-  }
-  return link;
-}
 
 class Reader {
 public:
