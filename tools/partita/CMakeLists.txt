@@ -32,6 +32,7 @@ partita_add_tool(partita
   SlowPaths.cpp
   Status.cpp
   StoredFlags.cpp
+  SweepCommand.cpp
   Train.cpp
   UnfusedLayers.cpp
   partita.cpp

@@ -75,8 +75,8 @@ A machine file is YAML:
 
 Units may be spelled as data sheets do: 80 GiB, 19.5 TFLOPS, 25 Gbps. A link may
 be Ethernet of any rate, such as 10GbE. One device needs no links.
-A line --- separates several machines in one file, which partita simulate
-compares.
+A line --- separates several machines in one file, which partita plan and
+partita simulate compare.
 )";
 
 const char *sharingName(cost::Sharing sharing) {

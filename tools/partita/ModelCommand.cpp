@@ -168,7 +168,9 @@ std::string ModelCommand::findConflict() const {
   const PipelineOptions &pipeline = options.pipeline;
   if (machines.size() > 1 && !comparesMachines)
     return "--machine names " + std::to_string(machines.size()) +
-           " machines, expected one; partita simulate compares several";
+           " machines, expected one; partita plan and partita simulate "
+           "compare several, such as '" +
+           machines[0].name + "' and '" + machines[1].name + "'";
   if (machines.size() > 1 && options.speeds)
     return "--speeds are those of one machine, but --machine names several";
   if (llvm::Error error = codegen::checkCpuArch(build.cpuArch))
@@ -223,11 +225,25 @@ void ModelCommand::settleAttention() {
   ScopedDiagnosticHandler silent(&context,
                                  [](Diagnostic &) { return success(); });
   frontend::ModelOptions copy = options;
-  if (frontend::Model model = readModel(context, operands[0], copy);
-      model.module)
-    attentionChoice =
-        chooseAttention(*model.module, options.pipeline,
-                        {gpusFor(options.pipeline.machine, build.archs)});
+  const frontend::Model model = readModel(context, operands[0], copy);
+  if (!model.module)
+    return;
+  const PipelineOptions open = options.pipeline;
+  attentionChoice = chooseAttention(*model.module, options.pipeline,
+                                    {gpusFor(open.machine, build.archs)});
+  if (machines.size() < 2)
+    return;
+  // Each machine of a comparison gets the choice that it would get alone.
+  attentionOfMachines = {options.pipeline.attention};
+  for (const cost::Machine &machine : llvm::drop_begin(machines)) {
+    PipelineOptions own = open;
+    own.machine = machine;
+    const std::string choice =
+        chooseAttention(*model.module, own, {gpusFor(machine, build.archs)});
+    attentionOfMachines.push_back(own.attention);
+    if (attentionChoice.empty())
+      attentionChoice = choice;
+  }
 }
 
 std::optional<int> ModelCommand::parseWithModel(const Words &words) {

@@ -75,6 +75,8 @@ struct ModelCommand : Command {
   Words inheritedFlags;
   /// Says why --attention auto has become fast, or is "".
   std::string attentionChoice;
+  /// What --attention auto has become on each of `machines`; may be empty.
+  std::vector<AttentionMode> attentionOfMachines;
 
 private:
   std::string findConflict() const;

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "FurtherShapes.h"
-#include "ModelCommand.h"
+#include "SweepCommand.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Request/PlanWriter.h"
@@ -20,9 +20,9 @@ namespace partita::driver {
 
 namespace {
 
-struct PlanCommand : ModelCommand {
+struct PlanCommand : SweepCommand {
   PlanCommand()
-      : ModelCommand(
+      : SweepCommand(
             "plan",
             "MODEL.onnx [--machine FILE] [--ranks N] [options]\n       partita "
             "plan "
@@ -34,13 +34,19 @@ struct PlanCommand : ModelCommand {
             "method or "
             "plan file is given, it is the fastest that a search finds; "
             "--search on "
-            "searches within those.") {
+            "searches within those. Several machines (--machine repeated, or "
+            "'---' in one file) give a table that compares their plans.") {
     addModelOptions();
     addTargetOptions();
     heading("Output");
     toggle("--csv", "print CSV, with remarks as # comments", csv);
   }
 
+  /// Checks the options and settles those that depend on the model. Returns a
+  /// usage error, or "".
+  std::string settle();
+  /// Prints a table with the plan of each machine; returns an exit code.
+  int compare(const std::string &html);
   /// Fills in the members below; returns an exit code.
   int resolve();
   /// Returns the step of the plan, or its layers and why it has no step.
@@ -59,16 +65,33 @@ struct PlanCommand : ModelCommand {
   plan::Plan written;
 };
 
-int PlanCommand::resolve() {
-  PipelineOptions &pipeline = options.pipeline;
+std::string PlanCommand::settle() {
   if (operands.size() != 1)
-    return usageError("expected one model");
+    return "expected one model";
+  comparesMachines = isSweep();
   if (std::string error = check(); !error.empty())
-    return usageError(error);
+    return error;
   if (std::string error = settleEntries(); !error.empty())
-    return usageError(error);
+    return error;
   settleAttention();
   noteAttention();
+  return "";
+}
+
+int PlanCommand::compare(const std::string &html) {
+  if (!matchProfiles(context))
+    return kFailure;
+  if (std::string error = enumeratePoints(); !error.empty())
+    return usageError(error);
+  // These would take two more searches, for jobs that nobody has asked about.
+  queries.doublesNodesAndBatch = false;
+  sweep::StepSimulator simulator(context, operands[0]);
+  return runSweep(simulator, report::Printer(llvm::outs(), csv),
+                  /*csvFile=*/"", html);
+}
+
+int PlanCommand::resolve() {
+  PipelineOptions &pipeline = options.pipeline;
   trained = lower(context, operands[0], Phase::train);
   if (!trained)
     return kFailure;
@@ -203,6 +226,14 @@ int runPlan(const Words &words) {
       sweep::printDifferences(report::Printer(llvm::outs()), *before, *after);
     return exitCode(before && after);
   }
+  if (line.isSweep() && (!output.empty() || !whatIfs.empty()))
+    return line.usageError(std::string(output.empty() ? "--what-if" : "-o") +
+                           " is for the plan of one machine, but --machine "
+                           "names several");
+  if (std::string error = line.settle(); !error.empty())
+    return line.usageError(error);
+  if (line.isSweep())
+    return line.compare(html);
   if (int code = line.resolve())
     return code;
 

@@ -6,11 +6,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "FurtherShapes.h"
-#include "ModelCommand.h"
+#include "SweepCommand.h"
 #include "tools/reports/Steps/KernelPrices.h"
 #include "tools/reports/Steps/StepReport.h"
 #include "tools/reports/Steps/WaitingAdvice.h"
-#include "tools/reports/Sweeps/Sweep.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -18,25 +17,20 @@ namespace partita::driver {
 
 namespace {
 
-struct SimulateCommand : ModelCommand {
+struct SimulateCommand : SweepCommand {
   SimulateCommand();
 
-  bool isSweep() const {
-    return !queries.dimensions.empty() || machines.size() > 1;
-  }
   /// Makes the points of `queries`; returns a usage error, or "".
   std::string enumerate();
   int runOne(sweep::StepSimulator &simulator);
-  int runSweep(sweep::StepSimulator &simulator);
 
-  sweep::Sweep queries;
   bool compares = false, timings = false;
   std::string trace, kernels, csv, html;
   report::Printer out{llvm::outs()};
 };
 
 SimulateCommand::SimulateCommand()
-    : ModelCommand(
+    : SweepCommand(
           "simulate", "MODEL.onnx --machine FILE [options]",
           "Simulates a training step on a cluster: step time, memory, and how "
           "much communication is hidden. MODEL may also be textual IR (.mlir), "
@@ -101,17 +95,13 @@ std::string SimulateCommand::enumerate() {
   if (isSweep() && compares)
     return "--compare compares plans on one machine; a sweep does so with "
            "--sweep grid=...";
-  if (isSweep() && !entries.requests.empty())
-    return "a sweep compares steps of one shape; leave out the others";
   if (!isSweep() && queries.eachAlone)
     return "--sweep-each needs --sweep";
   for (const sweep::SweepDimension &dimension : queries.dimensions)
     if (dimension.key->name == "batch" && frontend::isIrFile(operands[0]))
       return "--sweep batch needs the ONNX file: the IR in '" + operands[0] +
              "' has a fixed batch";
-  queries.machines = machines;
-  std::string error = queries.enumerate(options);
-  return isSweep() ? error : queries.points.front().result.reason;
+  return enumeratePoints();
 }
 
 int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
@@ -153,18 +143,6 @@ int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
       writeOutput("report", html, writePage));
 }
 
-int SimulateCommand::runSweep(sweep::StepSimulator &simulator) {
-  if (failed(queries.run(simulator)))
-    return kFailure;
-  printSweep(out, queries);
-  if (!writeOutput("table", csv, [&](auto &os) { printCsv(os, queries); }) ||
-      !writeOutput("report", html, [&](auto &os) {
-        os << writeHtml(sweepReport(modelName(), queries, simulator));
-      }))
-    return kFailure;
-  return queries.ranked.empty() ? fail("no point fits") : kSuccess;
-}
-
 } // namespace
 
 int runSimulate(const Words &words) {
@@ -186,7 +164,9 @@ int runSimulate(const Words &words) {
     return fail(path + ": there is no such file");
 
   sweep::StepSimulator simulator(context, path);
-  int code = line.isSweep() ? line.runSweep(simulator) : line.runOne(simulator);
+  int code = line.isSweep()
+                 ? line.runSweep(simulator, line.out, line.csv, line.html)
+                 : line.runOne(simulator);
   if (!line.timings)
     return code;
   line.out.line("spent on simulating, measured");

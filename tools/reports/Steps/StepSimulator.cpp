@@ -97,13 +97,17 @@ std::string machineKey(const cost::Machine &machine) {
        << group.kind.tensorCores.tf32 << ' ' << group.kind.tensorCores.half
        << ' ' << group.kind.bandwidth << ' ' << group.kind.curves.get() << ' '
        << group.hostMemory << ' ' << cost::hostLinkOf(machine, group).beta
-       << ' ' << group.host << ';';
+       << ' ' << group.host << ' ' << group.site << ' ' << group.cores << ' '
+       << group.threads << ' ' << group.containers << ';';
   for (const cost::DeviceGroup &group : machine.groups)
     for (auto [samples, seconds] : group.profile.points)
       os << samples << ' ' << seconds << ';';
-  for (const cost::LinkKind *link : {&machine.inside, &machine.between})
-    os << link->cost.alpha << ' ' << link->cost.beta << ' '
-       << link->curves.get() << ';';
+  std::vector<cost::LinkKind> links = {machine.inside, machine.between};
+  llvm::append_range(links, machine.pairs);
+  for (const cost::LinkKind &link : links)
+    os << link.name << ' ' << link.cost.alpha << ' ' << link.cost.beta << ' '
+       << int(link.sharing) << ' ' << link.oversubscription << ' ' << link.burst
+       << ' ' << link.curves.get() << ' ' << link.from << ' ' << link.to << ';';
   return text;
 }
 
@@ -172,7 +176,10 @@ StepSimulator::Keys StepSimulator::keysOf(const ModelOptions &options) {
       pipeline.planFile,
       pipeline.decisions ? plan::planAsJson(*pipeline.decisions) : "",
       needsSpeeds ? machine : room, pipeline.pipeline.stages);
-  return {std::to_string(options.import.batch), plan, machine};
+  return {
+      formatv("{0} {1}", options.import.batch, spellingOf(pipeline.attention))
+          .str(),
+      plan, machine};
 }
 
 bool StepSimulator::advance(ModuleOp module, Phase phase,

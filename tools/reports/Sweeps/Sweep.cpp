@@ -145,6 +145,8 @@ std::string Sweep::enumerate(const ModelOptions &options) {
     for (const Choice &choice : choices.empty() ? bases : choices) {
       ModelOptions asked = options;
       asked.pipeline.machine = machine;
+      if (!attention.empty())
+        asked.pipeline.attention = attention[index];
       std::string reason;
       for (auto [dimension, value] : llvm::zip(dimensions, choice))
         if (value && reason.empty())
@@ -194,7 +196,8 @@ llvm::LogicalResult Sweep::run(StepSimulator &simulator) {
                ? a->result.priceOf(1) < b->result.priceOf(1)
                : a->result.samplesPerSecond() > b->result.samplesPerSecond();
   });
-  gains = gainsOf(simulator, *ranked.front());
+  gains = doublesNodesAndBatch ? gainsOf(simulator, *ranked.front())
+                               : ranked.front()->result.gains;
   return llvm::success();
 }
 

@@ -31,18 +31,22 @@ struct Sweep {
   static constexpr size_t kMostPoints = 10000;
 
   std::vector<cost::Machine> machines;
+  /// The attention on each machine. If this is empty, the options give it.
+  std::vector<AttentionMode> attention;
   std::vector<SweepDimension> dimensions;
   /// Vary one dimension at a time, rather than all combinations.
   bool eachAlone = false;
   /// Of an epoch, or 0.
   int64_t samples = 0;
+  /// Adds twice the nodes and twice the batch to `gains`.
+  bool doublesNodesAndBatch = true;
 
   /// In the order of machines and values, the last dimension fastest.
   std::vector<SweepPoint> points;
   /// The points that fit, best first: by price if all have one, else by speed.
   std::vector<const SweepPoint *> ranked;
   bool isByPrice = false;
-  /// Of the best point, including twice the nodes and twice the batch.
+  /// The best point with each resource doubled.
   std::vector<Variant> gains;
 
   /// Makes the points; returns what is wrong, or "".
