@@ -32,6 +32,8 @@ struct Use {
   /// The communicator's ranks, starting with the rank that is described.
   SmallVector<int64_t> members;
   bool hasRing = false, hasAllReduce = false;
+  /// True if NCCL runs an all-gather or a reduce-scatter on it.
+  bool movesShards = false;
   int64_t peers = 0;
 };
 
@@ -50,6 +52,7 @@ private:
   SmallVector<int64_t> groupOf(int64_t rank, ArrayAttr axes) const;
   void addCall(spmd::CommunicateOp call, int64_t rank, Use &use) const;
   void addGossip(int64_t rank, std::vector<Use> &rounds) const;
+  bool mayUseBinomialTrees(const Use &use) const;
   double bytesOf(const Use &use) const;
 
   ModuleOp module;
@@ -133,6 +136,9 @@ void Estimator::addCall(spmd::CommunicateOp call, int64_t rank,
   use.peers = std::max(use.peers, std::min(peers, others));
   use.hasRing |= peers == 0;
   use.hasAllReduce |= call.getKind() == spmd::Collective::all_reduce;
+  use.movesShards |=
+      peers == 0 && (call.getKind() == spmd::Collective::all_gather ||
+                     call.getKind() == spmd::Collective::reduce_scatter);
 }
 
 /// Appends a communicator to `rounds` for each distinct round of gossip. A
@@ -152,6 +158,30 @@ void Estimator::addGossip(int64_t rank, std::vector<Use> &rounds) const {
       if (first == round[own] && other != rank)
         use.members.push_back(other);
   }
+}
+
+/// Returns the number of ranks whose distance from one of `ranks` ranks in a
+/// ring is a power of two. These are its peers in NCCL's binomial trees
+/// (ncclTransportPatConnect in transport/generic.cc), such as 11 of 64.
+static int64_t binomialPeersOf(int64_t ranks) {
+  std::set<int64_t> peers;
+  for (int64_t distance = 1; distance < ranks; distance *= 2)
+    peers.insert({distance, ranks - distance});
+  return int64_t(peers.size());
+}
+
+/// Returns true if NCCL may keep buffers for binomial trees (its algorithm PAT)
+/// on the GPU. It uses them for shards if each node has one of the ranks.
+bool Estimator::mayUseBinomialTrees(const Use &use) const {
+  // Ethernet carries TCP, which has its buffers in host memory.
+  const StringRef network = machine.between.name;
+  if (!use.movesShards || network.starts_with("ethernet-") ||
+      network.ends_with("GbE"))
+    return false;
+  std::set<int64_t> nodes;
+  return llvm::all_of(use.members, [&](int64_t rank) {
+    return nodes.insert(placeOfRank(rank).node).second;
+  });
 }
 
 /// Returns the bytes of a communicator on one rank. The sizes come from the
@@ -187,12 +217,21 @@ double Estimator::bytesOf(const Use &use) const {
     if (!spansNodes)
       ofPeer = int64_t(llvm::PowerOf2Ceil(channels));
   }
-  double connections = double(use.peers * ofPeer + use.hasRing * channels);
+  int64_t connections = use.hasRing * channels;
   // Between nodes, an all-reduce also uses a tree, with a neighbour above and
   // one below.
   if (use.hasAllReduce && spansNodes)
-    connections += double(2 * channels);
-  double bytes = connections * kConnection;
+    connections += 2 * channels;
+  double bytes = double(connections) * kConnection;
+  // With GPUDirect, a channel takes 10 MiB to send to a peer and 10 MiB to
+  // receive from it (transport/net.cc). The neighbours in the ring and the tree
+  // are among the peers of the binomial trees, and share their connections.
+  constexpr double kBothWaysOverNetwork = 20 * kMebibyte;
+  if (mayUseBinomialTrees(use))
+    bytes = std::max(
+        bytes, double(binomialPeersOf(int64_t(use.members.size())) * channels) *
+                   kBothWaysOverNetwork);
+  bytes += double(use.peers * ofPeer) * kConnection;
   // From Hopper on, the switch adds up the data of three or more GPUs. Each has
   // 2 MiB for each channel and GPU (transport/nvls.cc).
   if (use.hasAllReduce && usesNvlink && capability >= 90 && onNode > 2)
