@@ -98,7 +98,7 @@ void listPresets() {
   os << llvm::formatv("{0,-18}{1,10}{2,14}{3,12}  {4}\n", "device", "memory GB",
                       "Tflop/s fp32", "GB/s", "source");
   for (const cost::DeviceKind &kind : cost::deviceKinds())
-    os << llvm::formatv("{0,-18}{1,10:F0}{2,14:F2}{3,12:F1}  {4}\n", kind.name,
+    os << llvm::formatv("{0,-18}{1,10:F1}{2,14:F2}{3,12:F1}  {4}\n", kind.name,
                         kind.memory / 1e9, kind.flops / 1e12,
                         kind.bandwidth / 1e9,
                         kind.source + tensorCoresOf(kind));

@@ -21,6 +21,7 @@
 #include "llvm/ADT/StringSwitch.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <cmath>
+#include <map>
 
 namespace partita::cost {
 
@@ -72,7 +73,8 @@ static std::vector<DeviceKind> completed(std::vector<DeviceKind> kinds) {
   return kinds;
 }
 
-llvm::ArrayRef<DeviceKind> deviceKinds() {
+/// Returns the presets with the memory that their names and data sheets give.
+static llvm::ArrayRef<DeviceKind> dataSheets() {
   static const std::vector<DeviceKind> kinds = completed({
       {"titanx-maxwell", 12 * kGiga, 6.14 * kTera, 336.5 * kGiga,
        "NVIDIA: 3072 cores at 1000 MHz, 384 bits at 7.0 Gbit/s"},
@@ -122,6 +124,50 @@ llvm::ArrayRef<DeviceKind> deviceKinds() {
       {"cpu-core", 4 * kGiga, 0.1 * kTera, 10 * kGiga,
        "nominal: a core with AVX2 at 3 GHz, its share of two memory channels"},
   });
+  return kinds;
+}
+
+/// Returns the bytes that CUDA reports as a GPU's total. A data sheet's "GB"
+/// are 2^30 bytes, of which the driver keeps some, and ECC in GDDR a sixteenth.
+/// Each figure is the least in the logs that docs/reference/gpu-presets.md
+/// describes.
+static double reportedMemoryOf(const DeviceKind &sheet) {
+  // GeForce and workstation cards of one size differ by about 1 %.
+  static const std::map<double, double> kWithoutEcc = {
+      {8, 7753},   {10, 10002}, {11, 11019}, {12, 11873}, {16, 15808},
+      {24, 24081}, {32, 32102}, {48, 48537}, {96, 97249}};
+  const double own = llvm::StringSwitch<double>(sheet.name)
+                         .Cases("p100", "p100-pcie", 16269)
+                         .Case("v100", 16130)
+                         .Cases("v100-32", "v100s", 32494)
+                         .Case("t4", 14913)
+                         .Cases("a10", "a10g", 22513)
+                         .Case("a40", 45416)
+                         .Case("a100-40", 40326)
+                         .Cases("a100-80", "a800", 81038)
+                         .Case("l4", 22563)
+                         .Case("l40s", 45457)
+                         .Cases("h100", "h100-pcie", 81008)
+                         .Case("h100-nvl", 95320)
+                         .Cases("h200", "h200-nvl", 143156)
+                         .Case("b200", 182631)
+                         .Default(0);
+  constexpr double kBytesOfMebibyte = 1 << 20;
+  if (own > 0)
+    return own * kBytesOfMebibyte;
+  const auto ofSize = kWithoutEcc.find(sheet.memory / kGiga);
+  return ofSize == kWithoutEcc.end() ? sheet.memory
+                                     : ofSize->second * kBytesOfMebibyte;
+}
+
+llvm::ArrayRef<DeviceKind> deviceKinds() {
+  static const std::vector<DeviceKind> kinds = [] {
+    std::vector<DeviceKind> all = dataSheets();
+    for (DeviceKind &kind : all)
+      if (kind.type == DeviceType::cuda)
+        kind.memory = reportedMemoryOf(kind);
+    return all;
+  }();
   return kinds;
 }
 
@@ -241,13 +287,13 @@ const DeviceKind *findProduct(llvm::StringRef product, double memory) {
   });
   std::string model = llvm::join(words, "-");
   const DeviceKind *best = nullptr;
-  for (const DeviceKind &kind : deviceKinds()) {
+  for (const auto &[kind, sheet] : llvm::zip(deviceKinds(), dataSheets())) {
     // A form that has a preset of its own differs in speed.
     if (!form.empty() && kind.name == model + form)
       return &kind;
     bool matches =
         kind.name == model ||
-        kind.name == model + "-" + formatDecimals(kind.memory / kGiga, 0);
+        kind.name == model + "-" + formatDecimals(sheet.memory / kGiga, 0);
     if (matches && kind.type == DeviceType::cuda &&
         (!best || (memory > 0 && std::abs(kind.memory - memory) <
                                      std::abs(best->memory - memory))))
@@ -262,9 +308,9 @@ const DeviceKind *findDeviceKind(llvm::StringRef name) {
       return findProduct(name);
   // Data sheets call a100-80 "A100 80GB", and t4 "T4 16GB".
   name.consume_back_insensitive("gb");
-  for (const DeviceKind &kind : deviceKinds())
+  for (const auto &[kind, sheet] : llvm::zip(deviceKinds(), dataSheets()))
     if (isKeyword(name, kind.name) ||
-        isKeyword(name, kind.name + formatDecimals(kind.memory / kGiga, 0)))
+        isKeyword(name, kind.name + formatDecimals(sheet.memory / kGiga, 0)))
       return &kind;
   return nullptr;
 }

@@ -388,7 +388,7 @@ def llama_8b() -> None:
     model = llama(
         "large", "--kv-heads 8 --mlp 14336 --vocabulary 128256", batch=64
     )
-    # FSDP needs a little more than the 22 GB that a plan may use of this card.
+    # FSDP needs a little more than the 22 GB that a card of 24 GB leaves.
     hosts = machine(
         "{nodes: 4, devices: 2, kind: rtx-4090, memory: 25 GB}", "ethernet-10"
     )

@@ -48,7 +48,9 @@ def on_cluster(size, tokens, batch, cluster, flags=""):
 
 
 def cards(*groups, network="ethernet-1"):
-    return ", ".join(f"{{{each}}}" for each in groups), network
+    # The plans on record fill exactly this much of a card.
+    sized = (x if " memory:" in x else f"{x}, memory: 24 GB" for x in groups)
+    return ", ".join(f"{{{each}}}" for each in sized), network
 
 
 def desktop(host):
@@ -56,7 +58,7 @@ def desktop(host):
 
 
 def hall(gpus):
-    group = f"{{nodes: {gpus // 8}, devices: 8, kind: h100}}"
+    group = f"{{nodes: {gpus // 8}, devices: 8, kind: h100, memory: 80 GB}}"
     return group, "{kind: infiniband-400, sharing: device}", "nvlink-4"
 
 

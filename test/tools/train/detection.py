@@ -66,9 +66,7 @@ def missing_figures():
     expect(detect(), memory=25.77)
     install(A100)
     text = detect()
-    assert kinds(text) == ["a100-40"] and "40 GB of 40 GB" in text.replace(
-        ".0", ""
-    ), text
+    assert kinds(text) == ["a100-40"] and "42.3 GB of 42.3 GB" in text, text
     install(["NVIDIA GB10", "12.1", "[N/A]", "[N/A]"])
     text = detect()
     assert kinds(text) == ["NVIDIA GB10 (sm_121)"] and "host_memory" not in text

@@ -55,7 +55,7 @@ TEST(Machine, GroupsAndLinks) {
   EXPECT_EQ(machine->devices(), 9);
   EXPECT_DOUBLE_EQ(machine->price(), 8 * 3.5 + 0.5);
   ASSERT_EQ(machine->groups.size(), 2u);
-  EXPECT_DOUBLE_EQ(machine->groups[0].kind.memory, 80e9);
+  EXPECT_DOUBLE_EQ(machine->groups[0].kind.memory, 81038.0 * (1 << 20));
   EXPECT_DOUBLE_EQ(machine->groups[1].kind.memory, 1.5e9);
   EXPECT_DOUBLE_EQ(machine->groups[1].kind.flops, 2e10);
   EXPECT_DOUBLE_EQ(machine->groups[1].kind.bandwidth, 3.2e9);
@@ -144,6 +144,20 @@ links:
   call.place = {8, 4, 1};
   EXPECT_DOUBLE_EQ(callSeconds(call, *machine),
                    2 * (7 * 5e-6 + 7e6 * 4 / 31.5e9));
+}
+
+TEST(Machine, GpusHaveTheMemoryThatCudaReports) {
+  for (auto [name, mebibytes] :
+       {std::pair("h100", 81008), std::pair("t4", 14913),
+        std::pair("rtx-4090", 24081), std::pair("rtx-4060-ti-16", 15808)})
+    EXPECT_EQ(findDeviceKind(name)->memory, mebibytes * 0x1p20) << name;
+  for (const DeviceKind &kind : deviceKinds())
+    if (kind.type == DeviceType::cuda) {
+      EXPECT_NE(int64_t(kind.memory) % 1'000'000'000, 0)
+          << kind.name << " has the figure of its data sheet";
+      // A smaller memory would count as a budget, and get no reserve.
+      EXPECT_GE(kind.memory, kSmallestGpu) << kind.name;
+    }
 }
 
 TEST(Machine, PresetsMayNameTheirMemory) {

@@ -250,9 +250,13 @@ cost::DeviceKind Gpu::scaledPreset() const {
     return kind;
   if (flops > 0)
     kind.flops = flops;
-  // A MIG device has the channels of its part of the memory.
+  // A MIG device has the channels of its part of the memory. The parts are
+  // whole eighths, while its size may be only the round figure in its name.
+  constexpr double kParts = 8;
   if (isMig())
-    kind.bandwidth *= std::min(totalBytes / kind.memory, 1.0);
+    kind.bandwidth *=
+        std::clamp(std::round(kParts * totalBytes / kind.memory), 1.0, kParts) /
+        kParts;
   else if (bandwidth > 0)
     kind.bandwidth = bandwidth;
   return kind;
