@@ -169,6 +169,15 @@ def test_the_defaults_are_those_for_the_machine(kind, default):
     )
 
 
+def test_a_short_form_names_its_assumptions_and_its_hosts():
+    save_config(max_position_embeddings=32)
+    said = plan("--machine", "2x1xv100", "--lora", "all-linear=2")
+    assert "yes, on 2x1xv100" in line(said, "fits")
+    assert "--precision fp16" in line(said, "defaults")
+    assert "to train on the 2 hosts" in said
+    assert "assumed: infiniband-100 between hosts" in said
+
+
 def test_a_job_that_does_not_fit_gets_a_change_that_does():
     save_config(hidden_size=512, intermediate_size=4096, num_hidden_layers=2)
     flags = "--machine", machine("t4", 1, "100 MB"), "--sequence-length", 16

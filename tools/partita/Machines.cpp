@@ -215,6 +215,20 @@ int printDetected(const launch::HostList &hosts,
   return kSuccess;
 }
 
+llvm::json::Value summaryOf(const cost::Machine &machine) {
+  llvm::json::Array groups;
+  for (const cost::DeviceGroup &group : machine.groups)
+    groups.push_back(llvm::json::Object{
+        {"kind", llvm::json::fixUTF8(group.kind.name)},
+        {"type", group.kind.type.transform(
+                     [](auto type) { return cost::nameOf(type); })},
+        {"capability", cost::computeCapabilityOf(group.kind)},
+        {"devices", group.size()}});
+  return llvm::json::Object{{"name", llvm::json::fixUTF8(machine.name)},
+                            {"nodes", machine.nodes()},
+                            {"groups", std::move(groups)}};
+}
+
 int printShortForm(const std::string &text) {
   llvm::Expected<cost::ExpandedShortForm> form = cost::expandShortForm(text);
   if (!form)
@@ -248,8 +262,8 @@ int runMachines(const Words &words) {
               detects);
   bool printsJson = false;
   line.toggle("--json",
-              "with --detect: print the cores, memory and GPUs of each host as "
-              "JSON instead",
+              "print JSON instead: the nodes and groups of each machine, or "
+              "with --detect the cores, memory and GPUs of each host",
               printsJson);
   std::string target;
   line.choice("--target", {"cpu", "cuda"},
@@ -271,8 +285,8 @@ int runMachines(const Words &words) {
                            "a file nor --this-host");
   if (!detects && !(hosts.empty() && target.empty()))
     return line.usageError("--hosts and --target belong to --detect");
-  if (!detects && printsJson)
-    return line.usageError("--json belongs to --detect");
+  if (printsJson && !detects && line.operands.empty())
+    return line.usageError("--json needs --detect or a machine");
   if (detects)
     return printDetected(hosts, remote, target, printsJson);
   if (isThisHost && !line.operands.empty())
@@ -288,11 +302,18 @@ int runMachines(const Words &words) {
     listPresets();
     return kSuccess;
   }
-  if (cost::isShortForm(line.operands.front()))
+  if (!printsJson && cost::isShortForm(line.operands.front()))
     return printShortForm(line.operands.front());
   auto machines = cost::loadMachines(line.operands.front());
   if (!machines)
     return fail(toString(machines.takeError()));
+  if (printsJson) {
+    llvm::json::Array all(llvm::map_range(*machines, summaryOf));
+    llvm::outs() << llvm::formatv(
+        "{0:1}\n",
+        llvm::json::Value(llvm::json::Object{{"machines", std::move(all)}}));
+    return kSuccess;
+  }
   for (const cost::Machine &machine : *machines)
     describe(machine);
   return kSuccess;

@@ -6,7 +6,6 @@ import csv
 import dataclasses
 import itertools
 import json
-import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,18 +16,6 @@ from .. import driver
 from ..errors import InputError
 from ..options import TrainOptions
 from ..targets import FIRST_WITH_BF16
-
-_STRING = r'"([^"]*)"'
-_GROUP = re.compile(
-    rf"#dist\.devices<{_STRING}, nodes = (\d+), devices = (\d+)"
-    r'((?:"[^"]*"|array<[^>]*>|[^">])*)>'
-)
-_CPU_PRESETS = "cpu-core", "knl"
-_SMALLEST_MODEL = """
-<ir_version: 10, opset_import: ["" : 20]>
-probe (float[batch, 2] x) => (float[batch, 2] y) <float[2, 2] w = {1, 2, 3, 4}> {
-  y = MatMul (x, w)
-}"""
 
 
 @dataclasses.dataclass
@@ -123,38 +110,30 @@ def _run(
 
 @dataclasses.dataclass
 class Cluster:
-    # This has one compute capability that stands for all GPUs, if there are any.
+    # This has the compute capability of each group, unless one has CPUs.
     gpus: list[int]
     hosts: int
     devices: int
 
 
-def describe_machine(machine: str, folder: Path) -> Cluster:
-    """Compiles a trifle for `machine`, whose IR lists the groups of devices."""
-    import onnx.parser
-
-    onnx.save(onnx.parser.parse_model(_SMALLEST_MODEL), folder / "probe.onnx")
-    words = ["compile", folder / "probe.onnx", "--emit=plan", "--ranks=1"]
-    options = dict(machine=machine, batch=1, search="off", target="cuda")
-    capability = FIRST_WITH_BF16
-    done, fault = _run(words, options | {"precision": "bf16"})
-    # The compiler refuses bf16 for older GPUs.
+def describe_machine(machine: str) -> Cluster:
+    name = "./" * machine.startswith("-") + machine
+    text, fault = driver.run(
+        [driver.find_partita(), "machines", "--json", name]
+    )
     if fault:
-        capability -= 1
-        done, fault = _run(words, options)
-    if fault:
-        raise InputError(fault)
-    found = Cluster([capability], 0, 0)
-    named = set()
-    for kind, nodes, devices, rest in _GROUP.findall(done.stdout):
-        if kind in _CPU_PRESETS or ", cores = " in rest:
-            found.gpus = []
-        # Groups with the same host are one node.
-        host = re.search(f", host = {_STRING}", rest)
-        found.hosts += 0 if host and host[1] in named else int(nodes)
-        named.add(host and host[1])
-        found.devices += int(nodes) * int(devices)
-    return found
+        raise InputError(f"--machine: {fault}")
+    found, *others = json.loads(text)["machines"]
+    if others:
+        raise InputError(
+            f"--machine: '{machine}' has several machines; give each its own "
+            "--machine"
+        )
+    groups = found["groups"]
+    has_gpus = all(each["type"] != "cpu" for each in groups)
+    # A device of an unknown kind is taken for a recent GPU.
+    gpus = [x["capability"] or FIRST_WITH_BF16 for x in groups if has_gpus]
+    return Cluster(gpus, found["nodes"], sum(x["devices"] for x in groups))
 
 
 def ask(

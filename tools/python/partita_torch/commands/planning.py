@@ -37,17 +37,16 @@ def run(argv: Sequence[str]) -> int:
     """Returns 1 if the job fits no machine."""
     request = train_request.parse(argv, plans=True)
     outputs = _outputs_of(request)
+    try:
+        clusters = {
+            name: plan_answers.describe_machine(name)
+            for name in request.given.machine or ()
+        }
+        jobs = [_job_on(request, *each) for each in clusters.items()]
+    except InputError as error:
+        request.parser.error(str(error))
     with tempfile.TemporaryDirectory(prefix="partita-plan-") as scratch:
-        folder = Path(scratch)
-        try:
-            clusters = {
-                name: plan_answers.describe_machine(name, folder)
-                for name in request.given.machine or ()
-            }
-            jobs = [_job_on(request, *each) for each in clusters.items()]
-        except InputError as error:
-            request.parser.error(str(error))
-        model = _Model(request, folder)
+        model = _Model(request, Path(scratch))
         answers = [
             plan_answers.ask(
                 model.file, model.complete(job), x.devices, outputs
