@@ -31,7 +31,9 @@ def linear(graph, x, name, inputs, outputs):
 
 def blocks(graph, x, name, count, width):
     for block in (f"{name}.{i}" for i in range(count)):
-        y = graph.relu(linear(graph, x, f"{block}.up", width, 4 * width), f"{block}.act")
+        y = graph.relu(
+            linear(graph, x, f"{block}.up", width, 4 * width), f"{block}.act"
+        )
         y = linear(graph, y, f"{block}.down", 4 * width, width)
         x = graph.node("Add", [x, y], f"{block}.add")
     return x
@@ -40,7 +42,11 @@ def blocks(graph, x, name, count, width):
 def tagger():
     """With few blocks, the gradient of its table is its peak of memory."""
     graph = Graph()
-    x = graph.node("Gather", [graph.weight("table.weight", [500000, 256]), "words"], "table")
+    x = graph.node(
+        "Gather",
+        [graph.weight("table.weight", [500000, 256]), "words"],
+        "table",
+    )
     x = linear(graph, blocks(graph, x, "layers", 240, 256), "head", 256, 16)
     graph.save("tagger.onnx", [("words", TensorProto.INT64, ["batch", 512])], x)
     return f"tagger.onnx --loss mse {TRAINING}"
@@ -52,7 +58,9 @@ def hourglass():
     x = blocks(graph, "x", "narrow", 8, 256)
     x = graph.node("ReduceMean", [x], "mean", axes=[1], keepdims=0)
     x = blocks(graph, linear(graph, x, "widen", 256, 2048), "wide", 3, 2048)
-    graph.save("hourglass.onnx", [("x", TensorProto.FLOAT, ["batch", 16384, 256])], x)
+    graph.save(
+        "hourglass.onnx", [("x", TensorProto.FLOAT, ["batch", 16384, 256])], x
+    )
     return f"hourglass.onnx --loss mse --clip-norm 1 {TRAINING}"
 
 
@@ -66,10 +74,15 @@ def peak_outside_the_blocks():
     job = f"{tagger()} --batch 16 {cards(2, 'a100-80')} --pipeline off"
     found = search(job)
     assert "extrapolated" in found.text, found.text
-    trial = next(x for x in found.table("trial") if x["settings"] == "ZeRO stage 3")
+    trial = next(
+        x for x in found.table("trial") if x["settings"] == "ZeRO stage 3"
+    )
     assert trial["trial"] == "data parallel", trial
     whole = gigabytes(f"{job} --layout dp=2 --zero 3")
-    assert abs(float(trial["memory MB"]) / 1e3 / whole - 1) < 0.02, (trial, whole)
+    assert abs(float(trial["memory MB"]) / 1e3 / whole - 1) < 0.02, (
+        trial,
+        whole,
+    )
 
 
 def large_gradient_of_zero_2():
@@ -84,7 +97,9 @@ def frozen_casts():
         f"{small(8, 16, '--sequence 32')} --lora all-linear=8 "
         f"{cards(4, 'rtx-4090')} --layout pp=4 --micro-batch 1 --pipeline-warmup 3"
     )
-    wide, narrow = (gigabytes(f"{job} --frozen-type {x}") for x in ("fp32", "bf16"))
+    wide, narrow = (
+        gigabytes(f"{job} --frozen-type {x}") for x in ("fp32", "bf16")
+    )
     assert wide < 2.5 * narrow, (wide, narrow)
 
 
@@ -92,17 +107,23 @@ def gathers_of_zero_3():
     """The estimate knows that early layers hide no gathers of late ones."""
     job = f"{hourglass()} --batch 32 {cards(4, 'rtx-3090')} --layout dp=4 --zero 3"
     row = search(job).table("plan")[0]
-    assert abs(float(row["estimate ms"]) / float(row["step ms"]) - 1) < 0.15, row
+    assert abs(float(row["estimate ms"]) / float(row["step ms"]) - 1) < 0.15, (
+        row
+    )
 
 
 def sharded_filters():
     """The stages of a network without attention may use tensor parallelism."""
     graph, x = Graph(), "x"
     for name in (f"layers.{i}" for i in range(8)):
-        x = graph.relu(graph.conv(x, name, [512, 512, 3, 3], pad=1), f"{name}.act")
+        x = graph.relu(
+            graph.conv(x, name, [512, 512, 3, 3], pad=1), f"{name}.act"
+        )
     x = graph.node("ReduceMean", [x], "mean", axes=[2, 3], keepdims=0)
     x = graph.gemm(x, "head", 16, 512)
-    graph.save("filters.onnx", [("x", TensorProto.FLOAT, ["batch", 512, 14, 14])], x)
+    graph.save(
+        "filters.onnx", [("x", TensorProto.FLOAT, ["batch", 512, 14, 14])], x
+    )
     job = f"filters.onnx --batch 256 {TRAINING} {cards(4, 'a100-80, memory: 110 MB')}"
     found = simulate(f"{job} --pipeline 2")
     given = simulate(f"{job} --layout pp=2,tp=2 --recompute auto")
@@ -115,7 +136,11 @@ def cuts_when_none_seem_to_fit():
         "--blocks 16 --width 2048 --heads 32 --mlp 8192 --vocabulary 131072 "
         "--sequence 4096 --tied"
     )
-    hosts = machine("{nodes: 8, devices: 8, kind: h100}", "infiniband-400", "nvlink-4")
+    hosts = machine(
+        "{nodes: 8, devices: 8, kind: h100, memory: 80 GB}",
+        "infiniband-400",
+        "nvlink-4",
+    )
     assert simulate(
         f"{llama('tied', sizes, 256)} {hosts} --attention fast --target cuda "
         "--layout dp=4,tp=4,pp=4 --micro-batch 16 --zero 1 --recompute off"
@@ -126,7 +151,9 @@ def hopeless_rows():
     """A row that is far behind the chosen plan is not refined."""
     sizes = "--blocks 4 --width 1152 --heads 16 --mlp 4608 --sequence 256"
     found = search(f"{llama('wide', sizes, 256)} {cards(8, 'rtx-3090')}")
-    steps = [float(row["step ms"]) for row in found.table("trial") if row["step ms"]]
+    steps = [
+        float(row["step ms"]) for row in found.table("trial") if row["step ms"]
+    ]
     assert 1 <= sum(step > 5 * min(steps) for step in steps) <= 2, steps
 
 
