@@ -6,18 +6,20 @@
 # ===----------------------------------------------------------------------===#
 """Sets the search's plan beside usual layouts, and beside larger machines.
 
-A seed draws a model, a batch, the memory of a device and a cluster. From seed
-60 on, these kinds take turns: a dense language model, a mixture of experts, a
-convolutional classifier, a U-Net, 64 narrow blocks, and unequal devices.
+A seed draws a model, a batch and a cluster of real cards that the job fits.
+These kinds take turns: a dense language model, a mixture of experts, a
+convolutional classifier, a U-Net, 64 narrow blocks, and unequal devices. Seeds
+below 1000 draw the cards' memory too, and those below 60 only dense models.
 
 Each usual layout of the cluster is simulated, with the micro-batch, ZeRO stage
 and recomputation that it needs to fit. The regret is how much longer the step
 of the search's plan is than the best of these. The search then runs with more
-memory, and with one more device, and neither should make its step longer. All
-times are simulated.
+memory, and with one more device, and neither should make its step longer. Nor
+should its report list a faster plan, which would not fit or should have won.
+All steps are simulated.
 
 Exits with 1 if the search finds no plan where a layout fits, or where it found
-one on the smaller machine.
+one on the smaller machine, or if the layout that its report prints does not fit.
 """
 
 import argparse
@@ -31,30 +33,34 @@ from pathlib import Path
 from typing import NamedTuple
 
 from regret_draws import (
-    FIRST_SEED_OF_ALL_KINDS,
+    FIRST_SEED_OF_REAL_CARDS,
     Draw,
     draw,
     with_more_memory,
     with_one_more_device,
 )
-from simulated_jobs import Simulator
+from simulated_jobs import Search, Simulator
 
 # The keys name machine files.
 LARGER = {"memory": with_more_memory, "device": with_one_more_device}
-COMPARISONS = ("regret", "more memory", "one more device")
+COMPARISONS = ("regret", "more memory", "one more device", "listed plans")
 
 
 class Outcome(NamedTuple):
     # For each of COMPARISONS, a step over the one that it should not exceed.
     ratios: list[float | None]
-    errors: list[float]
+    searches: list[Search]
+    # The CPU seconds of the search on the drawn machine.
+    cpu_seconds: float
+    # Whether the layout that its report prints really fits.
+    is_honest: bool
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--first",
         type=int,
-        default=FIRST_SEED_OF_ALL_KINDS,
+        default=FIRST_SEED_OF_REAL_CARDS,
         help="the first seed, default %(default)s",
     )
     parser.add_argument("--draws", type=int, default=60, help="default 60")
@@ -66,7 +72,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         type=float,
         metavar="RATIO",
         help="also exit with 1 if a step is more than RATIO times that of the "
-        "best layout or of the smaller machine, as in 1.03",
+        "best layout, of the smaller machine or of a listed plan, as in 1.03",
     )
 
 
@@ -130,20 +136,30 @@ def percent(times: float | None) -> str:
     return "no plan" if times == math.inf else f"{100 * (times - 1):+.1f} %"
 
 
+def cpu_seconds_of_children() -> float:
+    times = os.times()
+    return times.children_user + times.children_system
+
+
 def compare(seed: int, case: Draw, partita: Path, folder: Path) -> Outcome:
     """Prints the row of one draw."""
     simulator = Simulator(case.job, partita, folder)
     for name, enlarge in LARGER.items():
         simulator.write_machine(enlarge(case.machine, seed).carry(case.job), name)
     tried = list(layouts(case))
+    before = cpu_seconds_of_children()
+    first = simulator.search()
+    cpu_seconds = cpu_seconds_of_children() - before
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        pending = pool.map(simulator.search, ["machine", *LARGER])
+        pending = pool.map(simulator.search, LARGER)
+        printed = pool.map(simulator.seconds, first.layouts)
         steps = list(pool.map(simulator.seconds, tried))
-        searches = list(pending)
+        searches = [first, *pending]
     found, *larger = (each.seconds for each in searches)
     fitting = [pair for pair in zip(steps, tried, strict=True) if pair[0]]
     best, flags = min(fitting, default=(None, ""))
     ratios = [ratio(found, best), *(ratio(each, found) for each in larger)]
+    ratios.append(first.over_listed)
     cells = [f"{1e3 * each:.1f}" if each else "none" for each in (found, best)]
     cells += map(percent, ratios)
     print(
@@ -152,7 +168,7 @@ def compare(seed: int, case: Draw, partita: Path, folder: Path) -> Outcome:
         + (f", best {shorten(flags)}" if best else ""),
         flush=True,
     )
-    return Outcome(ratios, [error for each in searches for error in each.errors])
+    return Outcome(ratios, searches, cpu_seconds, all(printed))
 
 
 def print_losses(name: str, ratios: list[float | None]) -> None:
@@ -178,7 +194,7 @@ def print_errors(errors: list[float]) -> None:
 
 
 def run(arguments: argparse.Namespace) -> None:
-    titles = ("search ms", "layout ms", "regret", "+ memory", "+ device")
+    titles = ("search ms", "layout ms", "regret", "+ memory", "+ device", "listed")
     cells = "".join(f"{each:>11}" for each in titles)
     print(f"{'seed':>5} {'kind':10}{cells}  simulated")
     outcomes = {
@@ -195,9 +211,17 @@ def run(arguments: argparse.Namespace) -> None:
     lost = sum(math.inf in row[1:] for row in rows)
     print(f"a layout fits and the search finds no plan: {missed} draws")
     print(f"only the smaller machine gets a plan: {lost} draws")
+    dishonest = sum(not each.is_honest for each in outcomes.values())
+    print(f"the printed layout does not fit: {dishonest} draws")
+    searches = [search for each in outcomes.values() for search in each.searches]
     for column, name in enumerate(COMPARISONS):
         print_losses(name, [row[column] for row in rows])
-    print_errors([error for each in outcomes.values() for error in each.errors])
+    print_errors([error for each in searches for error in each.errors])
+    overflows = sum(each.overflows for each in searches)
+    trials = overflows + sum(len(each.errors) for each in searches)
+    print(f"{overflows} of {trials} trials overflow")
+    seconds = sum(each.cpu_seconds for each in outcomes.values())
+    print(f"the searches on the drawn machines took {seconds:.0f} CPU seconds")
     if arguments.at_most is not None:
         seeds = [
             str(seed)
@@ -210,5 +234,5 @@ def run(arguments: argparse.Namespace) -> None:
                 f"as long as it need be, at these seeds: {', '.join(seeds)}"
             )
         print(f"no step is more than {arguments.at_most:g} times as long as it need be")
-    if missed or lost:
+    if missed or lost or dishonest:
         sys.exit(1)

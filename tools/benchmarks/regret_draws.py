@@ -9,6 +9,8 @@
 regret.py tests the compiler's search for a plan on these jobs. Each has one of
 the `KINDS`, such as a dense language model or a machine of unequal devices.
 Seeds below 60 draw the first kind, and later seeds cycle through all kinds.
+From 1000 on, cards have their real memory, and the job fits them. Earlier seeds
+draw the memory too, down to sizes at which hardly any plan fits.
 
 Plans are recorded by seed, so after any change to this file each seed must
 still draw the same job.
@@ -28,6 +30,16 @@ DEVICES = (
     ("rtx-4090", "pcie-4"),
 )
 UNEQUAL_DEVICES = (*DEVICES, ("l4", "pcie-4"), ("rtx-3060", "pcie-4"))
+# Real cards, the fastest first, with their link and the GB in their name.
+CARDS = {
+    "h100": ("nvlink-4", 80),
+    "a100-80": ("nvlink-3", 80),
+    "a100-40": ("nvlink-3", 40),
+    "rtx-4090": ("pcie-4", 24),
+    "rtx-3090": ("pcie-4", 24),
+    "l4": ("pcie-4", 24),
+    "rtx-3060": ("pcie-4", 12),
+}
 NETWORKS = (
     "{kind: infiniband-400, sharing: device}",
     "infiniband-200",
@@ -40,6 +52,7 @@ STATE_BYTES = 18
 # The compiler reserves 2 GB of a GPU that has at least 8 GB.
 HELD_BACK_GB, HELD_BACK_FROM_GB = 2, 8
 FIRST_SEED_OF_ALL_KINDS = 60
+FIRST_SEED_OF_REAL_CARDS = 1000
 # The most ranks for the kind "deep". More ranks have more layouts, and
 # simulating one takes seconds for 64 blocks.
 MOST_RANKS_OF_DEEP = 16
@@ -72,11 +85,12 @@ class Group(NamedTuple):
     gigabytes: float
     # True if the group is at another site, behind SLOW_LINK.
     is_far: bool = False
+    # True if the cards have their preset's memory, which is about `gigabytes`.
+    is_real: bool = False
 
     def __str__(self) -> str:
-        text = (
-            f"{self.nodes} x {self.devices} {self.kind} of {self.gigabytes} GB"
-        )
+        text = f"{self.nodes} x {self.devices} {self.kind}"
+        text += f" of {self.gigabytes} GB" * (not self.is_real)
         return text + " far away" * self.is_far
 
 
@@ -95,10 +109,9 @@ class Machine(NamedTuple):
         """Returns `job` with this machine's groups and links filled in."""
         has_sites = any(each.is_far for each in self.groups)
         first, *further = (
-            f"nodes: {each.nodes}, devices: {each.devices}, kind: {each.kind}, "
-            f"memory: {each.gigabytes} GB"
-            + f", site: {'far' if each.is_far else 'near'}"
-            * has_sites
+            f"nodes: {each.nodes}, devices: {each.devices}, kind: {each.kind}"
+            + f", memory: {each.gigabytes} GB" * (not each.is_real)
+            + f", site: {'far' if each.is_far else 'near'}" * has_sites
             for each in self.groups
         )
         links = f"inside: {self.inside}, between: {self.between}"
@@ -238,6 +251,13 @@ def draw_shape(dice: random.Random, least: int, most: int) -> tuple[int, int]:
     )
 
 
+def least_bytes(model: Model, ranks: int) -> float:
+    """Estimates the least memory that any plan needs on each device."""
+    return (
+        STATE_BYTES * model.weights + model.sample / 4
+    ) / ranks + model.undivided
+
+
 def draw_load(
     dice: random.Random, model: Model, ranks: int
 ) -> tuple[int, float]:
@@ -247,9 +267,8 @@ def draw_load(
     batch = max(1, round(ranks * each * model.batch_factor))
     # Memory ranges from about the least that any plan needs to enough for data
     # parallelism.
-    state = STATE_BYTES * model.weights
-    least = (state + model.sample / 4) / ranks + model.undivided
-    ample = state + model.sample * max(1, batch / ranks)
+    least = least_bytes(model, ranks)
+    ample = STATE_BYTES * model.weights + model.sample * max(1, batch / ranks)
     memory = least * (1.5 * ample / least) ** dice.random() ** 2
     # A small network needs so little that tenths of a GB would be too coarse.
     return batch, round(memory / 1e9, 2 if model.family == "vision" else 1)
@@ -314,13 +333,37 @@ def on_unequal_devices(dice: random.Random, most_ranks: int) -> Draw:
     return assemble("unequal", model, batch, machine)
 
 
+def on_real_cards(kind: str, dice: random.Random, most_ranks: int) -> Draw:
+    """Draws again until the job fits the smallest card with room to spare."""
+    count = 2 if kind == "unequal" else 1
+    while True:
+        cards = sorted(dice.sample(list(CARDS), count), key=list(CARDS).index)
+        groups = tuple(
+            Group(
+                *draw_shape(dice, 2 // count, most_ranks // count),
+                card,
+                CARDS[card][1],
+                is_real=True,
+            )
+            for card in cards
+        )
+        machine = Machine(groups, CARDS[cards[-1]][0], dice.choice(NETWORKS))
+        model = (MODELS.get(kind) or dice.choice((dense, mixture, unet)))(dice)
+        batch, _ = draw_load(dice, model, machine.ranks)
+        usable = min(each.gigabytes for each in groups) - HELD_BACK_GB
+        if 1.5 * least_bytes(model, machine.ranks) <= 1e9 * usable:
+            return assemble(kind, model, batch, machine)
+
+
 def draw(seed: int, most_ranks: int) -> Draw:
     kind = KINDS[max(seed - FIRST_SEED_OF_ALL_KINDS, 0) % len(KINDS)]
     dice = random.Random(seed)
-    if kind == "unequal":
-        return on_unequal_devices(dice, most_ranks)
     if kind == "deep":
         most_ranks = min(most_ranks, MOST_RANKS_OF_DEEP)
+    if seed >= FIRST_SEED_OF_REAL_CARDS:
+        return on_real_cards(kind, dice, most_ranks)
+    if kind == "unequal":
+        return on_unequal_devices(dice, most_ranks)
     return on_equal_devices(kind, dice, most_ranks)
 
 
@@ -334,7 +377,7 @@ def with_more_memory(machine: Machine, seed: int) -> Machine:
         # memory, add that reserve. Otherwise less might be usable than before.
         if group.gigabytes < HELD_BACK_FROM_GB <= round(gigabytes, 3):
             gigabytes += HELD_BACK_GB
-        return group._replace(gigabytes=round(gigabytes, 3))
+        return group._replace(gigabytes=round(gigabytes, 3), is_real=False)
 
     return machine._replace(groups=tuple(map(enlarge, machine.groups)))
 
@@ -345,6 +388,12 @@ def with_one_more_device(machine: Machine, seed: int) -> Machine:
     The search can leave out a group, but uses all devices of a single group.
     """
     dice = random.Random(f"device {seed}")
+    if seed >= FIRST_SEED_OF_REAL_CARDS:
+        card = dice.choice(list(CARDS))
+        real = Group(
+            1, 1, card, CARDS[card][1], dice.random() < 0.3, is_real=True
+        )
+        return machine._replace(groups=(*machine.groups, real))
     memory = round(machine.groups[0].gigabytes * dice.choice((0.25, 1, 2)), 3)
     near = [Group(1, 1, device, memory) for device, _ in UNEQUAL_DEVICES]
     group = useless_pc(memory) if dice.random() < 0.3 else dice.choice(near)

@@ -11,6 +11,7 @@ import csv
 import itertools
 import json
 import math
+import re
 import subprocess
 import sys
 import tempfile
@@ -56,6 +57,12 @@ class Search(NamedTuple):
     seconds: float | None
     # Each trial that fits has one: |estimate / step - 1|.
     errors: list[float]
+    # The number of trials that do not fit.
+    overflows: int = 0
+    # The flags that the report prints for its best usual layout, if any.
+    layouts: tuple[str, ...] = ()
+    # The report's chosen step over the shortest of its rows.
+    over_listed: float | None = None
 
 
 class Mixture(llama_shapes.Llama):  # type: ignore[misc]
@@ -200,17 +207,19 @@ class Simulator:
         command = " ".join(map(str, done.args))
         sys.exit(f"bench: error: in {self.folder}, '{command}' failed: {said}")
 
-    def seconds(self, flags: str = "") -> float | None:
+    def seconds(self, flags: str = "", machine: str = "machine") -> float | None:
         """Returns the step under `flags`, or None if it does not fit."""
         with tempfile.NamedTemporaryFile("r", dir=self.folder) as table:
-            done = self.call("simulate", f"{flags} --csv {Path(table.name).name}")
+            done = self.call(
+                "simulate", f"{flags} --csv {Path(table.name).name}", machine
+            )
             if not self.fits(done):
                 return None
             row = next(csv.DictReader(Path(table.name).read_text().splitlines()))
         return self.job.batch / float(row["samples_per_second_simulated"])
 
     def search(self, machine: str = "machine") -> Search:
-        done = self.call("plan", "--csv", machine)
+        done = self.call("plan", f"--csv -o {machine}.json", machine)
         if not self.fits(done):
             return Search(None, [])
         plans = read_table(done.stdout, "plan,")
@@ -219,9 +228,19 @@ class Simulator:
                 f"bench: error: in {self.folder}, the search on {machine}.yaml "
                 "printed no step in a table of plans"
             )
+        trials = read_table(done.stdout, TRIALS)
         errors = [
             abs(float(row["estimate ms"]) / float(row["step ms"]) - 1)
-            for row in read_table(done.stdout, TRIALS)
+            for row in trials
             if row["step ms"] and row["estimate ms"]
         ]
-        return Search(float(plans[0]["step ms"]) / 1e3, errors)
+        steps = [float(row["step ms"]) / 1e3 for row in plans if row["step ms"]]
+        # Layouts are simulated with all blocks, and so must be their rival.
+        is_whole = "extrapolated" not in plans[0]["note"]
+        return Search(
+            steps[0] if is_whole else self.seconds(f"--plan {machine}.json", machine),
+            errors,
+            sum(not row["step ms"] for row in trials),
+            tuple(re.findall("best usual layout: .*?(--.*)", done.stdout)),
+            steps[0] / min(steps),
+        )
