@@ -142,7 +142,7 @@ FAULTS = {
         "batch 1 of the run differs",
     ),
     "no clipping": (
-        around(optimization.Optimization, "options", without_clipping),
+        around(optimization.Optimization, "flags", without_clipping),
         "optimizer's exp_avg",
     ),
 }
