@@ -220,11 +220,14 @@ Source *Queue::choose(const Query &query, const Ranking &ranking,
       continue;
     if (source.isCurrent())
       return &source;
+    // Estimates are charged only once there is a serious score to beat. Before
+    // that, the budget is needed for trials that may find a good plan that
+    // fits.
+    bool isCharged =
+        Tuning::kHopeless * ranking.expectedScoreOf(source) > ranking.toBeat;
     double before = table.spent;
     source.update();
-    // Estimates are charged only once there is a score to beat. Before that,
-    // the budget is needed for trials that may find a plan that fits.
-    if (!std::isinf(ranking.toBeat))
+    if (isCharged)
       budget -= table.spent - before;
     push(index);
   }

@@ -52,8 +52,8 @@ struct Tuning {
   /// The fraction of the budget for a search that only fills a row of a report,
   /// or that has no machine file.
   static constexpr double kSideBudget = 0.25;
-  /// A row of a report is hopeless if it takes kHopeless times as long as the
-  /// chosen plan. It then gets another trial only for a gain of this factor.
+  /// A plan is hopeless if it takes kHopeless times as long as another. Such a
+  /// row of a report gets another trial only for a gain of kRoughGain.
   static constexpr double kHopeless = 3, kRoughGain = 1.25;
   /// To estimate a pipeline, the model is cut into stages, and the forward and
   /// backward calls of the stages are scheduled. These are the prices of one
