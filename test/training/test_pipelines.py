@@ -142,6 +142,7 @@ def test_options(h):
     stages = ["--ranks 3 --pipeline 3 --micro-batch 4"]
     for flags, tolerance in (
         ("--lora all-linear=2 --frozen-type nf4", 1e-5),
+        ("--lora all-linear=2 --precision bf16 --frozen-type fp32", 1e-2),
         ("--freeze * --unfreeze blocks.3* --clip-norm 0.1", 1e-5),
         (FP16 if h.target == "cuda" else "--precision bf16", 1e-2),
         # Adam would magnify the rounding of gradients that are near zero.

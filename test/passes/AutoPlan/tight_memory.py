@@ -9,7 +9,6 @@
 All steps are simulated.
 """
 
-import re
 import sys
 
 from onnx import TensorProto
@@ -88,7 +87,19 @@ def peak_outside_the_blocks():
 def large_gradient_of_zero_2():
     """Only with all blocks does the next micro-batch hide the table's gradient."""
     job = f"{tagger()} --batch 256 {cards(4, 'rtx-3060, memory: 4.5 GB')}"
-    assert_no_slower(job, "--layout dp=4 --zero 2 --micro-batch 6")
+    found = search(f"{job} --pipeline off --zero 2 --search on")
+    steps = {}
+    for row in found.table("trial"):
+        if row["trial"] == "data parallel" and row["step ms"]:
+            steps.setdefault(row["settings"], []).append(float(row["step ms"]))
+    extrapolated, whole = next(each for each in steps.values() if each[1:])
+    assert 1e3 * found.seconds() <= whole < 0.95 * extrapolated, steps
+
+
+def deep_and_tight():
+    """Wrong figures of memory do not lead the search away from ZeRO 2."""
+    job = f"{tagger()} --batch 448 {cards(4, 'rtx-3060, memory: 5 GB')}"
+    assert_no_slower(f"{job} --pipeline off", "--layout dp=4 --zero 2")
 
 
 def frozen_casts():
@@ -145,6 +156,14 @@ def cuts_when_none_seem_to_fit():
         f"{llama('tied', sizes, 256)} {hosts} --attention fast --target cuda "
         "--layout dp=4,tp=4,pp=4 --micro-batch 16 --zero 1 --recompute off"
     )
+
+
+def other_cuts_after_an_overflow():
+    """The first cuts seem to fit 2.2 GB and do not, while those for less do."""
+    job = small(8, 32, "--vocabulary 32000 --tied --sequence 2048")
+    job += " --layout pp=4 --micro-batch 2 --zero 0 --recompute off"
+    for size in "2050 MB", "2200 MB":
+        assert simulate(f"{job} {cards(4, f'rtx-4090, memory: {size}')}"), size
 
 
 def hopeless_rows():
