@@ -183,7 +183,7 @@ const ChainCost::Seconds &ChainCost::secondsOn(const DeviceCost &device,
   if (!device.group.profile.points.empty())
     scale = std::accumulate(launches.begin(), launches.end(), 0.0) /
             std::accumulate(computes.begin(), computes.end(), 1e-15);
-  for (auto [i, operation, use] :
+  for (const auto &[i, operation, use] :
        llvm::enumerate(graph.operations, inventory.uses)) {
     double seconds = scale * computes[i];
     if (use.reshardSeconds > 0)

@@ -59,7 +59,7 @@ public:
   double bytesOf(const Inventory::Stored &stored) const {
     const Tensor &tensor = *stored.tensor;
     double bytes = double(tensor.shape.elementBytes);
-    for (auto [d, size, axes] :
+    for (const auto &[d, size, axes] :
          llvm::enumerate(tensor.shape.dims, stored.layout.dims))
       bytes *=
           int(d) == tensor.batchDim ? perSample(size, axes) : of(size, axes);

@@ -353,7 +353,7 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
                     batches.trips[shard]);
   };
   made.ranks.reserve(ranks.size());
-  for (auto [rank, index, shard] :
+  for (const auto &[rank, index, shard] :
        llvm::enumerate(footprint.kindOfRank, footprint.shardOfRank)) {
     // A rank like the one before has the same load, and raises no maximum.
     if (rank > 0 && workOf(rank) == workOf(rank - 1) &&

@@ -651,7 +651,7 @@ void PipelinePlanner::learn(const Proposal &proposal, const Candidate &made) {
            before.offloaded.state.total();
   };
   std::vector<double> sizes, paces;
-  for (auto [i, before, after] :
+  for (const auto &[i, before, after] :
        llvm::enumerate(proposal.estimate.ranks, made.pipeRanks)) {
     sizes.push_back(scheduledOf(before, after) /
                     std::max(estimatedOf(before), 1.0));
@@ -672,7 +672,7 @@ void PipelinePlanner::learn(const Proposal &proposal, const Candidate &made) {
   // What is off on all pipeline ranks will be off in other pipelines too.
   double size = isFirst ? medianOf(sizes) : 1, pace = medianOf(paces);
   own.transient = corrections.transient *= size;
-  for (auto [i, before, after] :
+  for (const auto &[i, before, after] :
        llvm::enumerate(proposal.estimate.ranks, made.pipeRanks)) {
     // What its communicators take of the device counts as a part of the arena.
     const double excess = (*shape.division)[i].memory - after.capacity;
