@@ -9,11 +9,12 @@
 All steps are simulated.
 """
 
+import re
 import sys
 
 from onnx import TensorProto
 from one_queue import assert_no_slower
-from pipeline_search import llama, machine, search, simulate, small
+from pipeline_search import llama, machine, run, search, simulate, small
 from planner_models import Graph
 
 TRAINING = "--train-constants --init zeros --optimizer adamw --precision bf16"
@@ -121,6 +122,16 @@ def gathers_of_zero_3():
     assert abs(float(row["estimate ms"]) / float(row["step ms"]) - 1) < 0.15, (
         row
     )
+
+
+def gain_over_zero_1():
+    """If data parallelism needs ZeRO, the printed gain is not over ZeRO 3."""
+    job = f"{hourglass()} --batch 24 {cards(8, 'rtx-3090, memory: 2.2 GB')}"
+    done = run(f"partita compile {job} --emit plan-file -o plan.json")
+    said = done.stdout + done.stderr
+    step, gain = re.search(r"([\d.]+) ms .* ([\d.]+) times as", said).groups()
+    sharded = 1e3 * simulate(f"{job} --layout dp=8 --zero 1")
+    assert float(gain) <= 1.01 * sharded / float(step), (said, sharded)
 
 
 def sharded_filters():
