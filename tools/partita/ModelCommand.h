@@ -75,7 +75,7 @@ struct ModelCommand : Command {
   Words inheritedFlags;
   /// Says why --attention auto has become fast, or is "".
   std::string attentionChoice;
-  /// What --attention auto has become on each of `machines`; may be empty.
+  /// If several `machines` settle --attention auto, this has each one's mode.
   std::vector<AttentionMode> attentionOfMachines;
 
 private:

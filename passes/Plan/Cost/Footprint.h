@@ -88,11 +88,11 @@ struct Footprint {
   std::vector<std::vector<double>> fractions;
   /// Whether model or domain shards lie on unequal devices.
   bool hasUnevenShards = false;
-  /// Of a whole step without micro-batches. Each further micro-batch pays the
-  /// latency of each reshard again.
+  /// A step without micro-batches waits `reshardSeconds` for its reshards. Each
+  /// further micro-batch pays `reshardLatency` again for each of them.
   double reshardSeconds = 0, reshardLatency = 0;
   int64_t numReshards = 0;
-  /// In the order of the forward pass.
+  /// The stretches cover the forward pass, in its order.
   std::vector<Stretch> stretches;
   std::vector<WeightSet> sets;
   /// Of the parameters whose gradients are reduced, on the rank with most.

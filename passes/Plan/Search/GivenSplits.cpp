@@ -140,10 +140,18 @@ static bool hasOpenMicroBatch(const plan::Plan &plan,
          plan.microBatch.empty();
 }
 
-/// True if the same holds for the cuts of a pipeline.
+/// True if the cuts of a pipeline are the compiler's to choose, and the memory
+/// that they must fit is known.
 static bool hasOpenCuts(const plan::Plan &plan, const SearchOptions &options) {
   return options.machine && plan.pipeline.hasStages() &&
          plan.pipeline.firstLayers.empty();
+}
+
+/// True if the compiler may still change a plan that does not fit.
+static bool hasOpenChoices(const plan::Plan &plan, const OpenSavings &open,
+                           const SearchOptions &options) {
+  return open.any() || hasOpenMicroBatch(plan, options) ||
+         hasOpenCuts(plan, options);
 }
 
 /// Offers the user's stages with one choice of savings. After an overflow it
@@ -306,8 +314,7 @@ static OpenSavings openSavingsOf(ModuleOp trained, const plan::Plan &given,
 LogicalResult Selection::chooseSavings(const plan::Plan &given,
                                        const OpenSavings &open) {
   const bool hasStages = given.pipeline.hasStages(),
-             isOpen = open.any() || hasOpenMicroBatch(given, options) ||
-                      hasOpenCuts(given, options);
+             isOpen = hasOpenChoices(given, open, options);
   PlannerOptions flat = problem;
   flat.extraSavings = open.extras;
   flat.keepsToLayouts = true;
@@ -394,8 +401,7 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
     return plan ? Resolution{std::move(*plan)} : FailureOr<Resolution>();
   };
   if (!trained.lookupSymbol<func::FuncOp>("step") || ranks > plan::kMaxRanks ||
-      (!options.explains && !open.any() && !hasOpenMicroBatch(given, options) &&
-       !hasOpenCuts(given, options)))
+      (!options.explains && !hasOpenChoices(given, open, options)))
     return unchanged();
   Lowered split = splitCopyOf(trained, given);
   if (!split.error.empty())
