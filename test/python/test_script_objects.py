@@ -2,8 +2,8 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """A script's optimizers, schedulers and callbacks against its own loop."""
 
-import argparse
 import copy
+import io
 from pathlib import Path
 
 import partita_torch
@@ -363,9 +363,9 @@ def test_a_rare_callback_sees_the_plateaus_of_earlier_epochs():
 @pytest.mark.full
 @pytest.mark.parametrize("name", ["resnet", "gpt", "diffusion"])
 def test_usual_scripts_follow_their_loops(name):
-    import scripts
+    import script_runs as scripts
+    from usual_scripts import new_script
 
-    *_, difference = scripts.measure(
-        name, argparse.Namespace(folder=Path(), ranks=2)
-    )
-    assert difference <= scripts.TOLERANCE
+    ours = scripts.by_call(new_script(name), ".", io.StringIO(), ranks=2)
+    theirs = scripts.by_loop(new_script(name))
+    assert scripts.largest_difference(ours, theirs) <= 5e-3

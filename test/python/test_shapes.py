@@ -475,15 +475,16 @@ def test_a_run_with_one_shape_resumes_as_it_began(capsys):
 @pytest.mark.full
 @pytest.mark.parametrize("name", ["distilbert", "wav2vec2", "aspects"])
 def test_usual_scripts_follow_their_loops_through_a_kill(name):
-    import scripts
+    import script_runs as scripts
+    from usual_scripts import new_script
 
     options, log = dict(ranks=2, rehearse=False), io.StringIO()
     scripts.kill_after(
-        9, scripts.new_script(name), ".", checkpoint_every=3, **options
+        9, new_script(name), ".", checkpoint_every=3, **options
     )
-    ours = scripts.by_call(scripts.new_script(name), ".", log, **options)
+    ours = scripts.by_call(new_script(name), ".", log, **options)
     assert "resumed" in log.getvalue()
-    theirs = scripts.by_loop(scripts.new_script(name))
+    theirs = scripts.by_loop(new_script(name))
     assert scripts.largest_difference(ours, theirs) <= 2e-4
 
 

@@ -27,8 +27,15 @@ from pathlib import Path
 import numpy as np
 import torch
 from domain import FLAGS, predicted_step
-from step import Failure, count, note, output_of, simulated_seconds
-from step_report import milliseconds, print_table
+from measuring import (
+    Failure,
+    count,
+    milliseconds,
+    note,
+    output_of,
+    print_table,
+    simulated_seconds,
+)
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 import partita_torch

@@ -24,9 +24,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from finetune import processor
-from step import Failure, note, output_of
-from step_report import print_table
+from measuring import Failure, note, output_of, print_table, processor
 
 HERE = Path(__file__).resolve().parent
 HOSTS = 2

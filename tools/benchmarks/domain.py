@@ -4,11 +4,11 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""Two ranks that share one sample, against one core and PyTorch on two.
+"""Two ranks that share one sample, against one core and two halves.
 
 A step is AdamW in fp32 with a squared error. All sides get the same weights and
-sample, and must agree on the first loss. They take turns, and each counts its
-fastest step. PyTorch runs in the better of its two memory formats.
+sample, and must have PyTorch's first loss. They take turns, and each counts its
+fastest step. `tools/bench speed` has PyTorch's time for such samples.
 
 "Two halves" are two programs at once, each with half of the sample and no
 border. What they lose against half of one core's time is the machine's own.
@@ -19,13 +19,11 @@ both ranks. It needs two quiet cores.
 
 import argparse
 import contextlib
-import copy
 import json
 import math
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -34,8 +32,17 @@ from typing import Any
 import network
 import numpy as np
 import torch
-from step import Failure, count, note, output_of, simulated_seconds
-from step_report import milliseconds, print_table
+from measuring import (
+    Failure,
+    count,
+    milliseconds,
+    note,
+    output_of,
+    print_table,
+    processor,
+    simulated_seconds,
+)
+from speed.models import monai_nets
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 import partita_torch
@@ -45,14 +52,6 @@ FLAGS = "--batch 1 --loss mse --optimizer adamw --lr 1e-4".split()
 # The program and the threads of each of its ranks.
 SIDES = {"one core": (1, 1), "two threads": (1, 2), "two ranks": (2, 1)}
 Model = tuple[torch.nn.Module, tuple[int, ...]]
-
-
-def monai_nets() -> Any:
-    # MONAI 1.6 imports what PyTorch 2.16 has removed.
-    vars(torch.jit).setdefault("interface", lambda kind: kind)
-    from monai.networks import nets
-
-    return nets
 
 
 def unet3d() -> Model:
@@ -160,22 +159,6 @@ class Case:
             runs = pool.map(lambda i: self.partita_step(1, 1, side=i), range(2))
             return max(seconds for seconds, _ in runs)
 
-    def torch_step(self) -> float:
-        is_image = self.x.dim() == 4
-        last = torch.channels_last if is_image else torch.channels_last_3d
-        seconds = []
-        for layout in torch.contiguous_format, last:
-            net = copy.deepcopy(self.net).to(memory_format=layout)
-            x = self.x.contiguous(memory_format=layout)
-            optimizer = torch.optim.AdamW(net.parameters(), 1e-4, fused=True)
-            for _ in range(STEPS - 1):
-                start = time.perf_counter()
-                optimizer.zero_grad()
-                net(x).square().mean().backward()
-                optimizer.step()
-                seconds.append(time.perf_counter() - start)
-        return min(seconds)
-
 
 def predicted_step(partita: Path, program: Path, minutes: float) -> float:
     """Simulates a program of two ranks after measuring their kernels and link."""
@@ -211,14 +194,13 @@ def measure(
     sides: dict[str, Any] = dict(SIDES)
     if hosts:
         sides["two hosts"] = 2, 1, hosts
-    best = dict.fromkeys([*sides, "two halves", "PyTorch"], math.inf)
+    best = dict.fromkeys([*sides, "two halves"], math.inf)
     peaks = {}
     for _ in range(arguments.rounds):
         for side, words in sides.items():
             seconds, peaks[side] = case.partita_step(*words)
             best[side] = min(best[side], seconds)
         best["two halves"] = min(best["two halves"], half.step_of_two())
-        best["PyTorch"] = min(best["PyTorch"], case.torch_step())
     if arguments.predict:
         best["two ranks, predicted"] = predicted_step(
             case.partita, case.program(2), arguments.predict
@@ -228,7 +210,6 @@ def measure(
         **{f"{side} ms": milliseconds(each) for side, each in best.items()},
         "over one core": f"{best['one core'] / best['two ranks']:.2f}",
         "over two halves": f"{best['two halves'] / best['two ranks']:.2f}",
-        "over PyTorch": f"{best['PyTorch'] / best['two ranks']:.2f}",
         "activations of a rank": f"{100 * share:.0f} %",
         "peak MB, one core": f"{peaks['one core'] / 1e6:.0f}",
         "peak MB, two ranks": f"{peaks['two ranks'] / 1e6:.0f}",
@@ -257,7 +238,6 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> None:
-    torch.set_num_threads(2)
     try:
         with contextlib.ExitStack() as stack:
             hosts = None
@@ -271,7 +251,5 @@ def run(arguments: argparse.Namespace) -> None:
             ]
     except (Failure, network.NetworkError) as error:
         sys.exit(f"bench: error: {error}")
-    cpus = Path("/proc/cpuinfo").read_text()
-    processor = [*re.findall(r"model name\s*: (.*)", cpus), "this processor"][0]
-    print(f"On {processor}, with PyTorch {torch.__version__}.")
+    print(f"On {processor()}.")
     print_table(rows)

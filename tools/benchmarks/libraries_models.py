@@ -13,7 +13,7 @@ import diffusers
 import timm
 import torch
 import transformers
-from step_draw import weights_of
+from speed.models import weights_of
 from torch import Tensor, nn
 from torch.nn import functional as F
 from transformers.models.auto import modeling_auto

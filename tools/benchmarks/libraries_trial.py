@@ -14,7 +14,7 @@ import numpy as np
 import torch
 from libraries_models import BATCH, Batch, Step
 from safetensors.torch import load_file
-from step_draw import stop_dropout
+from speed.models import stop_dropout
 from torch import Tensor
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))

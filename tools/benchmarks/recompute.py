@@ -20,7 +20,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from step import Failure, output_of, simulated_seconds
+from measuring import Failure, output_of, simulated_seconds
 
 SHAPES = Path(__file__).resolve().parents[2] / "test/Inputs/python/llama_shapes.py"
 WARM_UP_STEPS = 1

@@ -25,7 +25,7 @@ from typing import Any
 
 import network
 import real_data
-from step import Failure, count, note, output_of
+from measuring import Failure, count, note, output_of
 
 DILOCO = "--sync diloco --mix-every 30 --mix-bits 4"
 # No run is long enough for the first mix of this.

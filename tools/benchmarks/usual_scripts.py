@@ -8,7 +8,7 @@ call replaces. Steps draw nothing themselves, so that both get the same draws.
 
 import pydoc_data.topics
 import runpy
-import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +20,7 @@ from torch.nn.utils.rnn import pad_sequence
 from torch.utils.data import DataLoader, TensorDataset, default_collate
 
 Script = dict[str, Any]
-# These are two epochs, of which the second is timed.
+# These are two epochs.
 STEPS = 20
 
 
@@ -317,8 +317,16 @@ SCRIPTS = {
 }
 
 
+def new_script(name: str) -> Script:
+    torch.manual_seed(0)
+    return SCRIPTS[name]()
+
+
 def loop(
-    script: Script, loader: Any, steps: int = STEPS
+    script: Script,
+    loader: Any,
+    steps: int = STEPS,
+    report: Callable[[float], None] = lambda _: None,
 ) -> list[dict[str, float]]:
     """Returns lines like those of a run's metrics."""
     model, lines = script["module"].train(), list[dict[str, float]]()
@@ -339,7 +347,8 @@ def loop(
                 each.step_update(done)
             else:
                 each.step()
-        lines.append({"loss": loss.item(), "seconds": time.perf_counter()})
+        lines.append({"loss": loss.item()})
+        report(lines[-1]["loss"])
     if "compute_metrics" in script:
         with torch.no_grad():
             pairs = [

@@ -6,6 +6,7 @@ import importlib
 import os
 import shutil
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import partita_torch
@@ -35,6 +36,7 @@ def start(task: Task) -> None:
 def main(task: Task) -> None:
     torch.set_num_threads(task.row.ranks)
     job, name = Job(task.row), task.row.interface
+    side: Callable[[Task, Job], None]
     # Both sides import much only at their first use.
     if task.side == "partita":
         getattr(partita_torch, name)

@@ -218,6 +218,7 @@ BUILDERS: dict[str, Callable[[str, Size], Model]] = {
     "timm": from_timm,
     "diffusion": from_diffusion,
     "text": from_text,
+    "preferences": from_text,
     "speech": from_speech,
     "volumes": from_volumes,
 }

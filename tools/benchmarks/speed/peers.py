@@ -55,10 +55,10 @@ def best_job(task: Task) -> Job:
         fcntl.flock(file, fcntl.LOCK_EX)
         if not os.path.getsize(file.name):
             torch.set_num_threads(1)
-            file.write(str(min(1, 0, key=lambda x: seconds_in(x, job))))
+            file.write(str(min(True, False, key=lambda x: seconds_in(x, job))))
             torch.set_num_threads(threads)
         file.seek(0)
-        lay_out(job, file.read() == "1")
+        lay_out(job, file.read() == "True")
     return job
 
 
@@ -101,7 +101,7 @@ def train_by_ddp(task: Task) -> None:
     job.batch = [each.chunk(task.row.ranks)[rank] for each in job.batch]
     module = torch.nn.parallel.DistributedDataParallel(
         job.module,
-        broadcast_buffers=False,
+        forward_sync_buffers=False,
         gradient_as_bucket_view=True,
         static_graph=True,
     )

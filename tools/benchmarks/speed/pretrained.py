@@ -2,9 +2,10 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """The side of `partita-torch train`, and that of TRL.
 
-A language model learns LoRA adapters on chats. All chats together fill one
-batch of packed rows, so that each step has the same tokens on both sides,
-however they pack. A model of timm is trained in full, on the job's images.
+A language model learns LoRA adapters on chats, or on preferences by DPO. All
+chats together fill one batch of packed rows, so that each step has the same
+tokens on both sides, however they pack. A model of timm is trained in full, on
+the job's images.
 """
 
 import json
@@ -19,7 +20,14 @@ import transformers
 from . import models, peers
 from .compiled import OPTIMIZER_FLAGS, RUN_FLAGS
 from .job import Job
-from .task import ENDLESS, LEARNING_RATE, WEIGHT_DECAY, Task, become
+from .task import (
+    ENDLESS,
+    EPOCH_STEPS,
+    LEARNING_RATE,
+    WEIGHT_DECAY,
+    Task,
+    become,
+)
 
 ADAPTER_RANK = 8
 MARKS = ["<end>", "<user>", "<assistant>"]
@@ -29,6 +37,8 @@ TEMPLATE = (
 )
 # The chats of a row take these shares of it, less a token of padding each.
 SHARES = 1 / 2, 1 / 4, 1 / 8, 1 / 8
+# A pair of preferences takes two such shares.
+PAIR_SHARES = 1 / 4, 1 / 8, 1 / 8
 
 
 def tokenizer_of(words: list[str]) -> Any:
@@ -40,8 +50,13 @@ def tokenizer_of(words: list[str]) -> Any:
     )
 
 
-def make_chats(size: models.Size) -> tuple[Any, list[dict[str, Any]]]:
+def has_pairs(task: Task) -> bool:
+    return task.row.model.startswith("preferences.")
+
+
+def make_chats(task: Task) -> tuple[Any, list[dict[str, Any]]]:
     """Returns a tokenizer, and chats of random words that are a token each."""
+    size = models.SIZES[task.row.size]
     words = [f"w{i}" for i in range(size.words - len(MARKS))]
     chance, chats = random.Random(0), []
 
@@ -49,11 +64,16 @@ def make_chats(size: models.Size) -> tuple[Any, list[dict[str, Any]]]:
         content = " ".join(chance.choices(words, k=count))
         return [{"role": role, "content": content}]
 
-    for share in SHARES * models.BATCH:
+    shares = PAIR_SHARES if has_pairs(task) else SHARES
+    answers = ["chosen", "rejected"] if has_pairs(task) else ["completion"]
+    for share in shares * models.BATCH:
+        # The template has four tokens.
         count = int(share * size.tokens) - 5
         asked = count // 3
-        prompt, answer = turn("user", asked), turn("assistant", count - asked)
-        chats.append({"prompt": prompt, "completion": answer})
+        chats.append(
+            {"prompt": turn("user", asked)}
+            | {key: turn("assistant", count - asked) for key in answers}
+        )
     return tokenizer_of(words), chats
 
 
@@ -61,14 +81,14 @@ def command(task: Task) -> None:
     job, size = Job(task.row), models.SIZES[task.row.size]
     model, data = task.folder / "model", task.folder / "data"
     if task.row.chats:
-        tokenizer, chats = make_chats(size)
+        tokenizer, chats = make_chats(task)
         tokenizer.save_pretrained(model)
         job.module.model.save_pretrained(model)
         data = data.with_suffix(".json")
-        records = [{"messages": x["prompt"] + x["completion"]} for x in chats]
-        data.write_text(json.dumps(records))
+        data.write_text(json.dumps(chats))
         flags = ["--lora", f"all-linear={ADAPTER_RANK}"]
         flags += ["--sequence-length", str(size.tokens)]
+        flags += ["--loss", "dpo"] if has_pairs(task) else []
     else:
         from timm.models._hub import save_for_hf
 
@@ -98,23 +118,29 @@ def train_by_trl(task: Task) -> None:
         os.environ.update(WORLD_SIZE=str(ranks), LOCAL_WORLD_SIZE=str(ranks))
         os.environ["OMP_NUM_THREADS"] = "1"
     size = models.SIZES[task.row.size]
-    tokenizer, chats = make_chats(size)
+    tokenizer, chats = make_chats(task)
 
     class Reporter(transformers.TrainerCallback):  # type: ignore[misc]
         def on_log(self, *_: Any, logs: Any, **_others: Any) -> None:
             if not rank:
                 task.report(logs["loss"])
 
-    settings = trl.SFTConfig(
+    config, kind, batch = trl.SFTConfig, trl.SFTTrainer, models.BATCH
+    own = {"packing": True}
+    if has_pairs(task):
+        config, kind, batch = trl.DPOConfig, trl.DPOTrainer, len(chats)
+        own = {"precompute_ref_log_probs": True}
+    settings = config(
+        **own,
         output_dir=str(task.folder / "run"),
-        per_device_train_batch_size=models.BATCH // ranks,
-        packing=True,
+        per_device_train_batch_size=batch // ranks,
         max_length=size.tokens,
         optim="adamw_torch_fused",
         learning_rate=LEARNING_RATE,
         weight_decay=WEIGHT_DECAY,
         lr_scheduler_type="constant",
         max_steps=ENDLESS,
+        train_sampling_strategy="sequential",
         use_cpu=True,
         bf16=task.row.precision == "bf16",
         gradient_checkpointing=False,
@@ -124,13 +150,17 @@ def train_by_trl(task: Task) -> None:
         report_to="none",
         disable_tqdm=True,
     )
-    trl.SFTTrainer(
+    trainer = kind(
         Job(task.row).module.model,
-        settings,
+        args=settings,
         train_dataset=datasets.Dataset.from_list(chats),
         processing_class=tokenizer,
         peft_config=peft.LoraConfig(
             r=ADAPTER_RANK, target_modules="all-linear", task_type="CAUSAL_LM"
         ),
         callbacks=[Reporter()],
-    ).train()
+    )
+    # Trainer would lose time between epochs of one step.
+    rows = [trainer.train_dataset] * EPOCH_STEPS
+    trainer.train_dataset = datasets.concatenate_datasets(rows)
+    trainer.train()

@@ -25,6 +25,8 @@ from measuring import Failure
 from .task import Task
 
 POLL_SECONDS = 0.05
+# Cold caches do not show in a step of this length.
+LONG_SECONDS = 1.0
 
 
 class Process:
@@ -39,6 +41,7 @@ class Process:
         self.log = task.folder / "log.txt"
         self.steps: list[dict[str, Any]] = []
         self.read_bytes = 0
+        self.stopped_at = self.step_seconds = 0.0
         shutil.rmtree(task.folder, ignore_errors=True)
         task.folder.mkdir(parents=True)
         sys.stdout.flush()
@@ -53,7 +56,7 @@ class Process:
                 os.sched_setaffinity(0, cores)
                 side(task)
             except BaseException:
-                traceback.print_exc()
+                os.write(2, traceback.format_exc().encode())
             finally:
                 os._exit(1)
 
@@ -75,9 +78,10 @@ class Process:
                 each.send_signal(number)
 
     def stop(self) -> None:
-        # The second signal reaches a process that was born during the first.
-        for _ in range(2):
-            self.send(signal.SIGSTOP)
+        self.send(signal.SIGSTOP)
+        self.stopped_at = time.monotonic()
+        # This reaches a process that was born during the first signals.
+        self.send(signal.SIGSTOP)
 
     def read(self) -> int:
         """Returns the number of steps so far, and fails if no more will come."""
@@ -109,22 +113,31 @@ class Process:
         while self.read() < steps:
             time.sleep(POLL_SECONDS)
 
-    def turn(self, cores: list[int], seconds: float) -> float:
-        """Returns the mean time of whole steps, of at least so many seconds."""
+    def turn(self, cores: list[int], seconds: float, period: int) -> float:
+        """Returns the mean step of whole periods, of at least so many seconds."""
         for each in self.family():
             with contextlib.suppress(psutil.NoSuchProcess, ProcessLookupError):
                 for thread in each.threads():
                     os.sched_setaffinity(thread.id, cores)
+        first, spent = self.read() - 1, 0.0
+        step_seconds = self.step_seconds or self.seconds_of(first - 1, 1)
         self.send(signal.SIGCONT)
-        # The step that the pause has cut is left out, and warms the caches.
-        time.sleep(POLL_SECONDS)
-        first, spent = self.read(), 0.0
+        pause = time.monotonic() - self.stopped_at
+        if step_seconds < LONG_SECONDS:
+            # The step that the pause has cut is left out, and warms the caches.
+            time.sleep(POLL_SECONDS)
+            first, pause = self.read(), 0.0
         while spent < seconds:
             time.sleep(POLL_SECONDS)
-            if (count := self.read() - 1 - first) > 0:
-                spent = self.steps[-1]["seconds"] - self.steps[first]["seconds"]
+            if (count := (self.read() - 1 - first) // period * period) > 0:
+                spent = self.seconds_of(first, count) - pause
         self.stop()
-        return spent / count
+        self.step_seconds = spent / count
+        return self.step_seconds
+
+    def seconds_of(self, before: int, count: int) -> float:
+        ends = self.steps[before], self.steps[before + count]
+        return float(ends[1]["seconds"] - ends[0]["seconds"])
 
     def peak_bytes(self) -> int:
         """Adds up the peak resident sizes of the processes that still run."""

@@ -32,6 +32,8 @@ SOURCES = {
     "text": "text",
     "speech": "speech",
     "volumes": "volumes",
+    "preferences": "text",
+    "script": "scripts",
 }
 DECODERS = ["gpt2", "llama", "qwen3", "qwen3_moe", "gpt_oss", "qwen3_5_text"]
 # This yields the models of a kind and a size, in the order of the seed.
@@ -73,9 +75,11 @@ def model_name(text: str) -> str:
 
 def takes(interface: str, model: str) -> bool:
     source, _, name = model.partition(".")
+    if source == "script":
+        return interface in ("train", "compile")
     if interface == "partita-torch":
-        return source == "timm" or (source == "text" and name in DECODERS)
-    return True
+        return source == "timm" or name in DECODERS
+    return source != "preferences"
 
 
 def models_for(
@@ -98,10 +102,17 @@ def sample(rows: list[Row], count: int, seed: int) -> list[Row]:
         groups[dataclasses.replace(row, ranks=0)].append(row)
     waiting = list(groups)
     random.Random(seed).shuffle(waiting)
-    uses: collections.Counter[str] = collections.Counter()
+    # Predictions begin in fp32, where onnxruntime is among their peers.
+    uses = collections.Counter(["predictions bf16"])
 
     def traits(row: Row) -> list[str]:
-        return [row.interface, row.kind, row.size, row.precision]
+        return [
+            row.interface,
+            row.kind,
+            f"{row.interface} {row.precision}",
+            row.size,
+            f"{row.size} {row.precision}",
+        ]
 
     drawn: list[Row] = []
     while waiting and len(drawn) < count:
@@ -127,4 +138,12 @@ def draw(wish: argparse.Namespace, candidates: Candidates) -> list[Row]:
         for model in models_for(interface, size, wish, candidates)
         for precision, ranks in itertools.product(wish.precisions, wish.ranks)
     ]
+    # A script brings its own size and precision.
+    rows = [
+        dataclasses.replace(x, size="own", precision="fp32")
+        if x.kind == "scripts"
+        else x
+        for x in rows
+    ]
+    rows = list(dict.fromkeys(rows))
     return sample(rows, wish.sample, wish.seed) if wish.sample else rows

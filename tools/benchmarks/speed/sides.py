@@ -4,7 +4,15 @@
 
 from collections.abc import Callable
 
-from . import compiled, first_step, from_python, models, peers, pretrained
+from . import (
+    compiled,
+    first_step,
+    from_python,
+    models,
+    peers,
+    pretrained,
+    scripts,
+)
 from .rows import Row
 from .task import Task
 
@@ -28,6 +36,8 @@ def peers_of(row: Row) -> dict[str, Side]:
         if row.precision == "fp32":
             found["onnxruntime"] = peers.predict_by_onnxruntime
         return found
+    if row.kind == "scripts":
+        return dict.fromkeys(["eager", "torch.compile"], scripts.run_script)
     if row.chats:
         names = ["trl", "trl+ddp"] if row.ranks > 1 else ["trl"]
         return dict.fromkeys(names, pretrained.train_by_trl)
@@ -45,7 +55,8 @@ def peers_of(row: Row) -> dict[str, Side]:
 def sides_of(row: Row, allowed: list[str]) -> dict[str, Side]:
     if row.cache:
         return dict.fromkeys(["partita", "torch.compile"], first_step.start)
-    return {"partita": OURS[row.interface]} | {
+    ours = scripts.run_script if row.kind == "scripts" else OURS[row.interface]
+    return {"partita": ours} | {
         name: side
         for name, side in peers_of(row).items()
         if set(name.split("+")) <= set(allowed)

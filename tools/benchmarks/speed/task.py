@@ -17,6 +17,7 @@ import numpy as np
 from .rows import Row
 
 LEARNING_RATE, WEIGHT_DECAY = 1e-4, 0.01
+EPOCH_STEPS = 100
 # A side trains until it is killed.
 ENDLESS = 1_000_000
 
