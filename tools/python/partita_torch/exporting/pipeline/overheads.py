@@ -40,6 +40,17 @@ def _once_by_operator(signature_of: Callable[[Any], Any]) -> Any:
     return staticmethod(cached)
 
 
+def _without_parsing(list_functions: Callable[[], Any]) -> Any:
+    """The list parses the sources of 500 functions, only to learn their domains."""
+
+    def run() -> Any:
+        brief = property(lambda x: types.SimpleNamespace(domain=x.opset.domain))
+        with mock.patch("onnxscript.TracedOnnxFunction.function_ir", brief):
+            return list_functions()
+
+    return run
+
+
 def _once_by_stack(captured: Any) -> Any:
     """Each node gets a stack trace, and repeated blocks have the same ones."""
     known: dict[object, Any] = {}
@@ -126,6 +137,7 @@ def _without_dry_run(run: Callable[..., Any]) -> Any:
 # Each member has a function that makes its cheaper form.
 SHORTCUTS: dict[str, Callable[[Any], Any]] = {
     "torch.onnx._internal.exporter._registration.ONNXRegistry.from_torchlib": _once_in_process,
+    "torch.onnx._internal.exporter._registration.onnxscript_apis.get_torchlib_ops": _without_parsing,
     "onnx_ir.schemas.OpSignature.from_op_schema": _once_by_operator,
     "torch.fx.proxy.CapturedTraceback": _once_by_stack,
     "torch.onnx._internal.fx.passes.type_promotion._TypePromotionInterpreter.run_node": _promoting_only,
