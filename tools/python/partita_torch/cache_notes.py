@@ -1,9 +1,10 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Keeps short texts in the user's cache, from one run for the next."""
+"""Keeps small files in the user's cache, from one run for the next."""
 
 import contextlib
 import os
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -23,16 +24,39 @@ class CacheNote:
         self._named = Path(cache) if cache else None
 
     def is_known(self) -> bool:
-        return os.path.exists(self._file) and not is_foreign(self._file)
+        # The owner of the folder could replace the file after this check.
+        places = self._file, self._file.parent
+        return os.path.exists(self._file) and not any(map(is_foreign, places))
 
-    def read(self) -> str:
+    def read(self) -> bytes:
         with contextlib.suppress(OSError):
-            return self._file.read_text() if self.is_known() else ""
-        return ""
+            return self._file.read_bytes() if self.is_known() else b""
+        return b""
 
-    def remember(self, text: str = "") -> None:
+    def remember(self, content: bytes = b"") -> None:
+        """Another process sees either the whole content or none of it."""
+        folder = self._file.parent
         with contextlib.suppress(OSError):
             if self._named:
                 self._named.mkdir(mode=0o700, parents=True, exist_ok=True)
-            make_private(self._file.parent)
-            self._file.write_text(text)
+            make_private(folder)
+            if is_foreign(folder):
+                return
+            with tempfile.NamedTemporaryFile(dir=folder, delete=False) as file:
+                try:
+                    file.write(content)
+                    file.flush()
+                    os.replace(file.name, self._file)
+                finally:
+                    Path(file.name).unlink(missing_ok=True)
+
+    def keep_among(self, most: int) -> None:
+        """Counts as a use of this note, and removes all but the last used."""
+        with contextlib.suppress(OSError):
+            if self.is_known():
+                os.utime(self._file)
+                notes = sorted(
+                    self._file.parent.iterdir(), key=os.path.getmtime
+                )
+                for each in notes[:-most]:
+                    each.unlink()

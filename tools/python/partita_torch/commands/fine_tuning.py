@@ -90,6 +90,7 @@ def _train(request: TrainRequest) -> NoReturn:
         # Arrays that are prepared already have their length.
         chooses_length=bool(usual_length) and not is_prepared(own.eval_data or []),
         takes_two_shapes=not (given.mixes_replicas or given.needs_one_shape),
+        cache=given.cache_dir,
     )
     before = dict(vars(own))
 

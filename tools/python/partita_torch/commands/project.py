@@ -69,10 +69,12 @@ class Project:
         resumes: bool = False,
         chooses_length: bool = False,
         takes_two_shapes: bool = False,
+        cache: Any = None,
     ) -> None:
         """With `chooses_length`, the lengths in `own` grow as samples need."""
         self._own, self._folder, self._name = own, folder, name
         self._resumes, self._takes_two_shapes = resumes, takes_two_shapes
+        self._cache = cache
         self._usual = (
             (own.sequence_length, own.target_length) if chooses_length else None
         )
@@ -257,8 +259,12 @@ class Project:
         )
 
         def make(folder: Path) -> dict[str, Any]:
+            # A start that finds its export in the run needs no PyTorch.
+            from ..exporting.cache.store import keeping_translations
+
             flags.output = folder / f"{name}.onnx"
-            return preparation.options_of(preparation.export_model(flags))
+            with keeping_translations(self._cache):
+                return preparation.options_of(preparation.export_model(flags))
 
         inputs = [
             name,

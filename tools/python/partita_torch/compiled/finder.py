@@ -28,6 +28,7 @@ from torch.autograd.graph import saved_tensors_hooks
 
 from ..devices.choice import Habits, refuse_float64
 from ..errors import InputError
+from ..exporting.cache.store import keeping_translations
 from ..lines import Routine
 from . import nests, structure
 from .calls import VARIABLES, Call
@@ -230,14 +231,17 @@ class Finder:
     ) -> Recording:
         follows_regions = has_fp32_weights and not self._options.precision
         leaves = zip(call.flat.paths, call.leaves, strict=True)
-        if known.takes_floats and any(
-            k in known.floats and type(x) is float for k, x in leaves
-        ):
-            try:
-                return Recorder(call, known.floats, follows_regions).record()
-            except InputError:
-                known.takes_floats = False
-        return Recorder(call, (), follows_regions).record()
+        with keeping_translations(self._options.cache_dir):
+            if known.takes_floats and any(
+                k in known.floats and type(x) is float for k, x in leaves
+            ):
+                try:
+                    return Recorder(
+                        call, known.floats, follows_regions
+                    ).record()
+                except InputError:
+                    known.takes_floats = False
+            return Recorder(call, (), follows_regions).record()
 
     def _add_variant(
         self, known: Known, call: Call, broken: list[Variant]

@@ -95,7 +95,7 @@ def _steadied(own: list[float], key: object, cache: str | None) -> list[float]:
         pairs = zip(ratios, _NOISE, strict=True)
         if all(1 / noise < x < noise for x, noise in pairs):
             return earlier
-    note.remember(" ".join(map(repr, own)))
+    note.remember(" ".join(map(repr, own)).encode())
     return own
 
 

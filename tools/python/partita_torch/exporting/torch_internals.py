@@ -8,6 +8,8 @@ time are in pipeline/overheads.py.
 """
 
 import pkgutil
+import sys
+from collections.abc import Iterator
 from typing import Any
 
 import torch
@@ -64,6 +66,33 @@ disable_current_modes = _find(
 tree_leaves = _find("torch.utils._pytree.tree_leaves")
 tree_map = _find("torch.utils._pytree.tree_map")
 tree_map_only = _find("torch.utils._pytree.tree_map_only")
+function_modes = _find("torch.overrides._get_current_function_mode_stack")
+kernels_from_python = _find("torch.library._impls")
+
+# These parts of PyTorch decompose a traced program and translate it to ONNX.
+TRANSLATING_PACKAGES = [
+    f"torch.{each}"
+    for each in """_decomp _export _functorch _higher_order_ops
+    _meta_registrations _prims _prims_common _refs _subclasses export fx
+    onnx""".split()
+]
+TRANSLATING_SETTINGS = (
+    "torch._dynamo.config",
+    "torch._export.config",
+    "torch._functorch.config",
+    "torch.fx.experimental._config",
+)
+
+
+def registered_translations() -> Iterator[Any]:
+    """Imports nothing, since a table that is not loaded has no entries."""
+    name = "torch.onnx._internal.exporter._torchlib._torchlib_registry"
+    if module := sys.modules.get(name):
+        yield from (each.onnx_function for each in module._registry)
+    name = "onnxscript.function_libs.torch_lib.registration"
+    if module := sys.modules.get(name):
+        for each in module.default_registry.values():
+            yield from (*each.overloads, *each.complex)
 
 
 def _missing_members() -> list[str]:

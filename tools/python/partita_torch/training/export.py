@@ -16,6 +16,7 @@ import torch
 from .. import driver
 from ..digests import digest_of, digest_of_graph, digest_of_weights
 from ..errors import InputError
+from ..exporting.cache.store import keeping_translations
 from ..exporting.onnx.stored_state import writes_of
 from ..exporting.pipeline.translation import TRAINING_ONLY, Translation
 from ..exporting.tracing.writes import named_state
@@ -173,9 +174,10 @@ class Export:
     ) -> Translation:
         script, objects = self.script, self.script.objects
         with (
+            keeping_translations(script.options.cache_dir),
             hidden_from_step(objects.schedulers, objects.optimizers)
             if objects
-            else contextlib.nullcontext()
+            else contextlib.nullcontext(),
         ):
             return step_export.export_step(
                 self.recipe,

@@ -10,6 +10,7 @@ import onnx_ir as ir
 import torch
 
 from ...errors import InputError, LossyExportError
+from ..cache.store import translation_of
 from ..failures import explaining_translation
 from ..fx.decompositions import further_decompositions
 from ..nodes import constant
@@ -110,6 +111,16 @@ def _translate_training(tracer: Tracer) -> tuple[Trace, ir.Model]:
 
 
 def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
+    model = translation_of(trace.program, lambda: _translate_anew(root, trace))
+    # Assumptions and batch norms were results only to stay in the trace.
+    del model.graph.outputs[len(trace.outputs) + len(trace.written) :]
+    _name_batch(model.graph)
+    copy_blocks(model)
+    return model
+
+
+def _translate_anew(root: torch.nn.Module, trace: Trace) -> ir.Model:
+    """The result is cached, so it may depend on `trace.program` alone."""
     with (
         explaining_translation(root, trace.program),
         further_decompositions(),
@@ -127,14 +138,10 @@ def _to_onnx(root: torch.nn.Module, trace: Trace) -> ir.Model:
         )
     assert program is not None and program.exported_program is not None
     model: ir.Model = program.model
-    # Assumptions and batch norms were results only to stay in the trace.
-    del model.graph.outputs[len(trace.outputs) + len(trace.written) :]
     draw_other_masks(model.graph, program.exported_program.graph)
     mark_autocast(
         model.graph, program.exported_program.graph, trace.program.graph
     )
-    _name_batch(model.graph)
-    copy_blocks(model)
     return model
 
 
