@@ -15,6 +15,7 @@ import sys
 from typing import Any
 
 import tokenizers
+import torch
 import transformers
 
 from . import models, peers
@@ -119,6 +120,12 @@ def train_by_trl(task: Task) -> None:
         os.environ["OMP_NUM_THREADS"] = "1"
     size = models.SIZES[task.row.size]
     tokenizer, chats = make_chats(task)
+    # The ranks of DPOTrainer share results through the folder of their data.
+    saved = str(task.folder / "data")
+    if not rank:
+        datasets.Dataset.from_list(chats).save_to_disk(saved)
+    if ranks > 1:
+        torch.distributed.barrier()
 
     class Reporter(transformers.TrainerCallback):  # type: ignore[misc]
         def on_log(self, *_: Any, logs: Any, **_others: Any) -> None:
@@ -153,7 +160,7 @@ def train_by_trl(task: Task) -> None:
     trainer = kind(
         Job(task.row).module.model,
         args=settings,
-        train_dataset=datasets.Dataset.from_list(chats),
+        train_dataset=datasets.load_from_disk(saved),
         processing_class=tokenizer,
         peft_config=peft.LoraConfig(
             r=ADAPTER_RANK, target_modules="all-linear", task_type="CAUSAL_LM"

@@ -49,7 +49,7 @@ class Process:
         self.pid = os.fork()
         if not self.pid:
             try:
-                log = os.open(self.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+                log = os.open(self.log, os.O_WRONLY | os.O_CREAT, 0o666)
                 os.dup2(log, 1)
                 os.dup2(log, 2)
                 os.chdir(task.folder)
