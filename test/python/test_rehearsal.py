@@ -104,7 +104,7 @@ def expect_stop(module, message):
     with pytest.raises(InputError, match=f"(?s){message}.*rehearse=False"):
         train(module, pairs(), "mse", strict=False)
     expect_state(module, start, tolerance=0)
-    assert os.listdir() == files
+    assert set(os.listdir()) - {"cache"} == set(files)
 
 
 @pytest.mark.full

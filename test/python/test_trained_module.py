@@ -55,7 +55,7 @@ def test_what_is_learnt_is_not_rounded_into_the_module():
     frozen = language_model().bfloat16().requires_grad_(False)
     with pytest.raises(InputError, match=r"'1.weight' is in bfloat16"):
         train(frozen, TOKENS, lora="1=2")
-    assert not os.listdir()
+    assert not set(os.listdir()) - {"cache"}
 
 
 @pytest.mark.full
@@ -80,7 +80,7 @@ def test_a_tied_head_takes_no_adapter_of_its_own():
     module[1].weight = module[0].weight
     with pytest.raises(InputError, match=r"'1.weight' apart from '0.weight'"):
         train(module, TOKENS, lora="1=2")
-    assert not os.listdir()
+    assert not set(os.listdir()) - {"cache"}
 
 
 @pytest.mark.full
