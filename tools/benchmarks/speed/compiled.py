@@ -81,7 +81,7 @@ def kernel_seconds(task: Task) -> dict[str, float]:
     for event in json.loads(trace.read_text())["traceEvents"]:
         if event.get("cat") == "kernel":
             seconds[re.sub(r"_?\d+$", "", event["name"])] += event["dur"] / 1e6
-    return seconds
+    return dict(seconds)
 
 
 def simulated_step(task: Task, minutes: float) -> float:
