@@ -55,13 +55,8 @@ bool mentions(const ScalarCode &code, StringRef word) {
                 [&](StringRef text) { return text.contains(word); });
 }
 
-/// The body of a kernel, for questions in which its names do not matter.
-ScalarCode anyCodeOf(const GeneratedKernel &kernel) {
-  return kernel.code(std::vector<std::string>(kernel.numReads(), "x"));
-}
-
 bool hasOwnFunctions(const std::unique_ptr<GeneratedKernel> &kernel) {
-  ScalarCode code = anyCodeOf(*kernel);
+  ScalarCode code = kernel->anyCode();
   return any_of(kOwnFunctions, [&](const auto &function) {
     return mentions(code, function.first);
   });
@@ -146,7 +141,7 @@ void CpuPrinter::printShared(raw_ostream &os,
   os << "/// Loops over fewer elements are not worth waking other threads.\n"
         "constexpr std::int64_t kWorthThreads = 32768;\n\n";
   if (any_of(kernels.all(), [](const auto &kernel) {
-        return !anyCodeOf(*kernel).copiesOfBf16.empty();
+        return !kernel->anyCode().copiesOfBf16.empty();
       }))
     os << "/// GCC makes no vector loop around the copy of a whole object.\n"
           "inline Bf16 copyBits(const Bf16 &from) {\n"
@@ -169,7 +164,7 @@ void CpuPrinter::printKernel(raw_ostream &os,
   // Values that stand still in the innermost loop, or that are read more than
   // once or before another operand is written, get names.
   std::vector<std::string> values;
-  std::vector<unsigned> reads = anyCodeOf(kernel).reads;
+  std::vector<unsigned> reads = kernel.anyCode().reads;
   std::vector<std::string> before, inside;
   auto place = [&](const KernelOperand &operand) {
     return operand.movesInAll() && inner > 0 ? "row + " + kernel.counter(inner)

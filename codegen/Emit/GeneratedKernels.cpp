@@ -309,8 +309,7 @@ void GeneratedKernel::printHead(raw_ostream &os) const {
 ScalarCode GeneratedKernels::used() const {
   ScalarCode all;
   for (const auto &kernel : kernels) {
-    ScalarCode code =
-        kernel->code(std::vector<std::string>(kernel->numReads(), "x"));
+    ScalarCode code = kernel->anyCode();
     all.helpers.insert(code.helpers.begin(), code.helpers.end());
     all.floatFunctions.insert(code.floatFunctions.begin(),
                               code.floatFunctions.end());

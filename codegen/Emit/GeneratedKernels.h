@@ -81,6 +81,10 @@ struct GeneratedKernel {
   /// The number of values that the body reads.
   unsigned numReads() const;
   unsigned numWrites() const;
+  /// Returns the body, for questions in which its names do not matter.
+  ScalarCode anyCode() const {
+    return code(std::vector<std::string>(numReads(), "x"));
+  }
 
   /// The names of a loop's counter and size: i and n, or i0 and n0, ...
   std::string counter(unsigned loop) const {

@@ -139,7 +139,8 @@ StringRef valueOf(StringRef macros, StringRef name) {
   return macros.split(definition).second.split('\n').first;
 }
 
-/// Clang says that it is GCC 4.
+/// Whether the compiler can end a vector loop with one masked round. Clang
+/// cannot, and calls itself GCC 4.
 bool canMaskTails(StringRef macros) {
   int gcc = 0;
   return !valueOf(macros, "__AVX512F__").empty() &&

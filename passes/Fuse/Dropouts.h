@@ -12,7 +12,7 @@
 
 namespace partita {
 
-/// What partita-narrow-masks makes of a dropout:
+/// partita-narrow-masks writes a dropout as these two operations:
 ///
 ///     %scaled = nn.mul %x, 1 / (1 - ratio)
 ///     %y = nn.select %kept, %scaled, 0

@@ -91,6 +91,25 @@ std::optional<Dropout> dropoutOfGradient(Value dx, LayerNormGradOp grad) {
   return dropout;
 }
 
+/// Returns the form of a branch's `gradient` that the norm writes beside dx, if
+/// any.
+Value branchGradient(Value gradient, Value dbias, bool drops) {
+  Value rounded;
+  for (Operation *user : gradient.getUsers())
+    if (auto cast = dyn_cast<CastOp>(user); cast && hasHalves(cast))
+      rounded = cast;
+  // If nothing reads dx in f32, partita-fold-casts writes it in 16 bits alone.
+  if (!drops)
+    return gradient.hasOneUse() && !dbias ? Value() : rounded;
+  // The gradient after the dropout is written once, in f32 if that is read.
+  auto isTakenIn = [&](Operation *user) {
+    return llvm::is_contained(user->getResults(), rounded) ||
+           llvm::is_contained(user->getResults(), dbias);
+  };
+  return rounded && llvm::all_of(gradient.getUsers(), isTakenIn) ? rounded
+                                                                 : gradient;
+}
+
 void fuseSum(LayerNormGradOp grad) {
   Value dx = grad.getDx(), dsum;
   if (grad.getDsum() || grad.getDbranch() || grad.getDbias())
@@ -104,10 +123,6 @@ void fuseSum(LayerNormGradOp grad) {
   }
   std::optional<Dropout> dropout = dropoutOfGradient(dx, grad);
   const Value ofBranch = dropout ? dropout->y : dx;
-  Value dbranch;
-  for (Operation *user : ofBranch.getUsers())
-    if (auto cast = dyn_cast<CastOp>(user); cast && hasHalves(cast))
-      dbranch = cast;
   SmallVector<OpOperand *> uses;
   collectUses(ofBranch, uses);
   Value dbias;
@@ -115,16 +130,7 @@ void fuseSum(LayerNormGradOp grad) {
     if (sumsRows(use->getOwner()) && !hasShardedResult(use->getOwner()) &&
         shapeOf(use->get()).back() == shapeOf(dx).back())
       dbias = use->getOwner()->getResult(0);
-  // If nothing reads dx in f32, partita-fold-casts writes it in 16 bits alone.
-  if (!dropout && dx.hasOneUse() && !dbias)
-    dbranch = {};
-  auto isTakenIn = [&](Operation *user) {
-    return llvm::is_contained(user->getResults(), dbranch) ||
-           llvm::is_contained(user->getResults(), dbias);
-  };
-  // The gradient after the dropout is written once, in f32 if that is read.
-  if (dropout && !(dbranch && llvm::all_of(ofBranch.getUsers(), isTakenIn)))
-    dbranch = ofBranch;
+  Value dbranch = branchGradient(ofBranch, dbias, dropout.has_value());
   if (!dsum && !dbranch && !dbias)
     return;
   auto typeOf = [](Value value) { return value ? value.getType() : Type(); };
