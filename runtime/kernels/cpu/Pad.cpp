@@ -26,8 +26,11 @@ struct PadAxis {
   /// The index in x of index `o` of y, or -1 where y is filled.
   std::int64_t source(std::int64_t o) const {
     std::int64_t at = o - low;
-    return at >= 0 && at % step == 0 && at / step < in ? at / step : -1;
+    if (step > 1)
+      at = at % step == 0 ? at / step : -1;
+    return at >= 0 && at < in ? at : -1;
   }
+  bool isUnchanged() const { return low == 0 && step == 1 && in == out; }
 };
 
 struct PadState final : Kernel::State {
@@ -37,6 +40,8 @@ struct PadState final : Kernel::State {
 
   std::vector<PadAxis> outer;
   PadAxis last;
+  /// The indices of x on the last axis that land inside y.
+  std::int64_t first = 0, end = 0;
   std::int64_t block = 1, rows = 1;
   float value = 0.0f;
 };
@@ -58,21 +63,31 @@ static std::unique_ptr<Kernel::State> prepare(const Dims &shape,
     PadAxis padded{shape[i], out[i], low[i], interior[i] + 1};
     if (i + 1 == axis) {
       state->last = padded;
-    } else {
-      state->outer.push_back(padded);
-      state->rows *= out[i];
+      break;
     }
+    state->rows *= out[i];
+    // Each axis that is not merged costs a division for each row, which takes
+    // longer than copying a short one.
+    if (i > 0 && padded.isUnchanged() && state->outer.back().isUnchanged())
+      state->outer.back().in = state->outer.back().out *= out[i];
+    else
+      state->outer.push_back(padded);
   }
+  const PadAxis &last = state->last;
+  state->first = last.low >= 0 ? 0 : piecesOf(-last.low, last.step);
+  if (last.out > last.low)
+    state->end = std::min(last.in, piecesOf(last.out - last.low, last.step));
   return state;
 }
 
 std::int64_t PadState::sourceRow(std::int64_t row) const {
   std::int64_t offset = 0, stride = last.in * block;
   for (std::size_t i = outer.size(); i-- > 0;) {
-    std::int64_t source = outer[i].source(row % outer[i].out);
+    const std::int64_t rest = i > 0 ? row / outer[i].out : 0;
+    std::int64_t source = outer[i].source(row - rest * outer[i].out);
     if (source < 0)
       return -1;
-    row /= outer[i].out;
+    row = rest;
     offset += source * stride;
     stride *= outer[i].in;
   }
@@ -80,13 +95,6 @@ std::int64_t PadState::sourceRow(std::int64_t row) const {
 }
 
 void PadState::fillRow(const float *from, float *to) const {
-  // The elements of x that land inside y.
-  std::int64_t first =
-      last.low >= 0 ? 0 : (-last.low + last.step - 1) / last.step;
-  std::int64_t end =
-      last.out <= last.low
-          ? 0
-          : std::min(last.in, (last.out - 1 - last.low) / last.step + 1);
   if (first >= end) {
     std::fill_n(to, last.out * block, value);
     return;
