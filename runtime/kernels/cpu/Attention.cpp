@@ -117,7 +117,7 @@ protected:
           (task.firstKey >= block.seen.end || task.endKey <= block.seen.begin))
         continue;
       readColumns(inputs.q, block.rowsIn(plan.strides.q, plan.depth),
-                  plan.scale, q, qColumns);
+                  products.queryScale, q, qColumns);
       visit(block);
     }
   }
@@ -131,13 +131,14 @@ protected:
   }
 
   const AttentionPlan &plan;
+  const TileProducts products{plan};
   const AttentionInputs &inputs;
   TileSpace space;
   /// Columns of the tiles that have one for each query.
   const std::int64_t width = std::min(kQueryBlock, plan.queries);
   const Tile k = space.take(plan.keys, plan.depth);
   const Tile v = space.take(plan.keys, plan.valueDepth);
-  /// Scaled.
+  /// These two have the `queryScale`.
   const Tile q = space.take(width, plan.depth);
   const Tile qColumns = space.take(plan.depth, width);
   const Tile scores = space.take(kKeyBlock, width);
@@ -194,9 +195,10 @@ private:
         scaleResults(i, fading);
     }
     std::int64_t column = range.firstColumn;
-    multiply(transposed(v.from(range.first, 0)), scores.from(0, column),
-             yColumns.from(0, column), plan.valueDepth, block.count - column,
-             range.count, /*adds=*/true);
+    products.multiply(transposed(v.from(range.first, 0)),
+                      scores.from(0, column), yColumns.from(0, column),
+                      plan.valueDepth, block.count - column, range.count,
+                      /*adds=*/true);
   }
 
   void finish(const QueryBlock &block, void *y, float *statistics) const {
@@ -275,7 +277,7 @@ private:
     });
     if (!givesDkAndDv)
       return;
-    writeRows(dkOfTask, 1.0f, call.dk,
+    writeRows(dkOfTask, products.scoreScale, call.dk,
               keyRows(task, plan.gradients.k, plan.depth));
     writeRows(dvOfTask, 1.0f, call.dv,
               keyRows(task, plan.gradients.v, plan.valueDepth));
@@ -308,9 +310,9 @@ private:
   void differentiate(const QueryBlock &block, const KeyRange range) const {
     std::int64_t column = range.firstColumn;
     block.score(range, k.from(range.first, 0), qColumns, scores, slopes);
-    multiply(plain(v.from(range.first, 0)), dyColumns.from(0, column),
-             dScores.from(0, column), range.count, block.count - column,
-             plan.valueDepth, /*adds=*/false);
+    products.multiply(plain(v.from(range.first, 0)), dyColumns.from(0, column),
+                      dScores.from(0, column), range.count,
+                      block.count - column, plan.valueDepth, /*adds=*/false);
     const bool drops = plan.ratio > 0.0f;
     if (drops)
       block.draw(range, factors);
@@ -351,19 +353,20 @@ private:
 
   void addToDq(const QueryBlock &block, const KeyRange &range) const {
     std::int64_t column = range.firstColumn;
-    multiply(transposed(k.from(range.first, 0)), dScores.from(0, column),
-             dqColumns.from(0, column), plan.depth, block.count - column,
-             range.count, /*adds=*/true);
+    products.multiply(transposed(k.from(range.first, 0)),
+                      dScores.from(0, column), dqColumns.from(0, column),
+                      plan.depth, block.count - column, range.count,
+                      /*adds=*/true);
   }
 
   void addToDkAndDv(const QueryBlock &block, const KeyRange &range) const {
     std::int64_t column = range.firstColumn;
-    multiply(plain(dScores.from(0, column)), q.from(column, 0),
-             dk.from(range.first, 0), range.count, plan.depth,
-             block.count - column, /*adds=*/true);
-    multiply(plain(scores.from(0, column)), dy.from(column, 0),
-             dv.from(range.first, 0), range.count, plan.valueDepth,
-             block.count - column, /*adds=*/true);
+    products.multiply(plain(dScores.from(0, column)), q.from(column, 0),
+                      dk.from(range.first, 0), range.count, plan.depth,
+                      block.count - column, /*adds=*/true);
+    products.multiply(plain(scores.from(0, column)), dy.from(column, 0),
+                      dv.from(range.first, 0), range.count, plan.valueDepth,
+                      block.count - column, /*adds=*/true);
   }
 
   const Tile dk = space.take(plan.keys, plan.depth);

@@ -215,8 +215,13 @@ void QueryBlock::hideOutsideBand(const KeyRange &range, Tile scores) const {
 void QueryBlock::score(const KeyRange &range, Tile keys, Tile queries,
                        Tile scores, Tile slopes) const {
   std::int64_t column = range.firstColumn;
-  multiply(plain(keys), queries.from(0, column), scores.from(0, column),
-           range.count, count - column, plan.depth, /*adds=*/false);
+  products.multiply(plain(keys), queries.from(0, column),
+                    scores.from(0, column), range.count, count - column,
+                    plan.depth, /*adds=*/false);
+  if (const float scale = products.scoreScale; scale != 1.0f)
+    for (std::int64_t j = 0; j < range.count; ++j)
+      for (std::int64_t i = column; i < count; i += kLanes)
+        store(scores[j] + i, scale * load(scores[j] + i));
   if (plan.softcap > 0.0f)
     cap(range, scores, slopes);
   addTerms(range, scores);

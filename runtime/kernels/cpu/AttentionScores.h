@@ -43,6 +43,20 @@ PARTITA_INLINE Vector probabilityOf(Vector x) {
   return x < -60.0f ? Vector{} : p;
 }
 
+/// How an attention multiplies its tiles. In bf16 it scales the scores, since
+/// scaled queries would be rounded a second time.
+struct TileProducts {
+  explicit TileProducts(const AttentionPlan &plan) : queryScale(plan.scale) {
+    if (plan.type != DType::bf16 || !hasFastBf16Tiles())
+      return;
+    multiply = multiplyBf16;
+    std::swap(queryScale, scoreScale);
+  }
+
+  decltype(&kernels::multiply) multiply = kernels::multiply;
+  float queryScale, scoreScale = 1.0f;
+};
+
 /// The keys of one tile of scores.
 struct KeyRange {
   std::int64_t first, count;
@@ -92,8 +106,9 @@ public:
   }
 
   /// scores = keys * queries, capped, plus bias and mask; what the band leaves
-  /// out is -infinity. `keys` begins with the range; `queries` are scaled and
-  /// transposed. `slopes`, if it has data, gets the derivative of the cap.
+  /// out is -infinity. `keys` begins with the range; `queries` are
+  /// transposed and have their `queryScale`. `slopes`, if it has data, gets the
+  /// derivative of the cap.
   void score(const KeyRange &range, Tile keys, Tile queries, Tile scores,
              Tile slopes = {}) const;
 
@@ -103,6 +118,7 @@ public:
   static constexpr std::int64_t kDrawnRows = kKeyBlock + 4;
 
   const AttentionPlan &plan;
+  const TileProducts products{plan};
   const std::int64_t batch, head, first, count;
   /// No query of the block sees a key outside this span.
   KeySpan seen;

@@ -120,9 +120,16 @@ PARTITA_INLINE Vector load(const bfloat16 *from) {
 PARTITA_INLINE Vector load(const bfloat16 *from, std::int64_t count) {
   if (count == kLanes)
     return load(from);
+#ifdef __AVX512F__
+  auto mask = static_cast<__mmask16>((1u << count) - 1);
+  auto words = reinterpret_cast<Words>(
+      _mm512_maskz_cvtepu16_epi32(mask, _mm256_maskz_loadu_epi16(mask, from)));
+  return reinterpret_cast<Vector>(words << 16);
+#else
   bfloat16 all[kLanes] = {};
   std::copy_n(from, count, all);
   return load(all);
+#endif
 }
 
 /// Rounds as the constructor of bfloat16.
@@ -133,11 +140,17 @@ PARTITA_INLINE void store(bfloat16 *to, Vector v, std::int64_t count = kLanes) {
               ? words | 0x400000u
               : words + 0x7FFFu + (words >> 16 & 1u);
   HalfWords halves = __builtin_convertvector(words >> 16, HalfWords);
-  if (count == kLanes)
+  if (count == kLanes) {
     std::memcpy(static_cast<void *>(to), &halves, sizeof(halves));
-  else
-    for (std::int64_t i = 0; i < count; ++i)
-      to[i].bits = halves[i];
+    return;
+  }
+#ifdef __AVX512F__
+  _mm256_mask_storeu_epi16(to, static_cast<__mmask16>((1u << count) - 1),
+                           reinterpret_cast<__m256i>(halves));
+#else
+  for (std::int64_t i = 0; i < count; ++i)
+    to[i].bits = halves[i];
+#endif
 }
 
 /// The count of a whole vector, for which loads need no mask.

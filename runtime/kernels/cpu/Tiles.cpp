@@ -21,8 +21,23 @@ using namespace partita::kernels;
 constexpr std::int64_t kRows = 6;
 constexpr std::int64_t kVectors = kLanes == 16 ? 4 : 2;
 
+/// An element of a factor is a float, or has the bits of two numbers in bf16.
+enum class Terms { floats, pairs };
+
+template <Terms kTerms>
+static PARTITA_INLINE Vector addProduct(Vector sum, float a, Vector b) {
+#ifdef __AVX512F__
+  // An intrinsic would need a library of its own for these processors.
+  if constexpr (kTerms == Terms::pairs) {
+    asm("vdpbf16ps %2, %1, %0" : "+v"(sum) : "v"(b), "v"(_mm512_set1_ps(a)));
+    return sum;
+  }
+#endif
+  return sum + a * b;
+}
+
 /// Computes `pieces` pieces, one below the other.
-template <int kM, int kN>
+template <Terms kTerms, int kM, int kN>
 static void multiplyPieces(const Factor &a, Tile b, Tile c, std::int64_t pieces,
                            std::int64_t k, bool adds) {
   const std::int64_t down = a.rowStride, right = a.columnStride;
@@ -39,7 +54,8 @@ static void multiplyPieces(const Factor &a, Tile b, Tile c, std::int64_t pieces,
       for (int i = 0; i < kM; ++i)
 #pragma GCC unroll 4
         for (int j = 0; j < kN; ++j)
-          sums[i][j] += column[i * down] * vectors[j];
+          sums[i][j] =
+              addProduct<kTerms>(sums[i][j], column[i * down], vectors[j]);
     }
 #pragma GCC unroll 6
     for (int i = 0; i < kM; ++i)
@@ -51,15 +67,17 @@ static void multiplyPieces(const Factor &a, Tile b, Tile c, std::int64_t pieces,
   }
 }
 
-template <std::size_t... kIndex>
+template <Terms kTerms, std::size_t... kIndex>
 static constexpr auto allPieces(std::index_sequence<kIndex...> /*shapes*/) {
-  return std::array{&multiplyPieces<kIndex % kRows + 1, kIndex / kRows + 1>...};
+  return std::array{
+      &multiplyPieces<kTerms, kIndex % kRows + 1, kIndex / kRows + 1>...};
 }
 
-void kernels::multiply(Factor a, Tile b, Tile c, std::int64_t m, std::int64_t n,
-                       std::int64_t k, bool adds) {
+template <Terms kTerms>
+static void multiplyTiles(Factor a, Tile b, Tile c, std::int64_t m,
+                          std::int64_t n, std::int64_t k, bool adds) {
   static constexpr auto kPieces =
-      allPieces(std::make_index_sequence<kRows * kVectors>());
+      allPieces<kTerms>(std::make_index_sequence<kRows * kVectors>());
   // One or two rows are too few sums to hide the latency of an addition, so
   // the last two pieces share their rows.
   std::int64_t whole = m / kRows, rest = m % kRows, half = 0;
@@ -82,6 +100,82 @@ void kernels::multiply(Factor a, Tile b, Tile c, std::int64_t m, std::int64_t n,
     run(kRows, whole);
     run(half, 1);
     run(rest, 1);
+  }
+}
+
+void kernels::multiply(Factor a, Tile b, Tile c, std::int64_t m, std::int64_t n,
+                       std::int64_t k, bool adds) {
+  multiplyTiles<Terms::floats>(a, b, c, m, n, k, adds);
+}
+
+bool kernels::hasFastBf16Tiles() {
+#ifdef __AVX512F__
+  // Intel's processors multiply pairs no faster than twice as many floats.
+  return __builtin_cpu_is("amd") && __builtin_cpu_supports("avx512bf16");
+#else
+  return false;
+#endif
+}
+
+/// Rounds both to bf16, ties away from 0, and joins them lane by lane.
+static PARTITA_INLINE Vector pairsOf(Vector low, Vector high) {
+  return reinterpret_cast<Vector>(
+      (reinterpret_cast<Words>(low) + 0x8000u) >> 16 |
+      ((reinterpret_cast<Words>(high) + 0x8000u) & 0xFFFF0000u));
+}
+
+/// Pairs the first half of the rows with the second.
+static void pairRows(const float *from, std::int64_t stride, std::int64_t rows,
+                     std::int64_t columns, Tile to) {
+  const std::int64_t half = (rows + 1) / 2;
+  for (std::int64_t i = 0; i < half; ++i, from += stride)
+    for (std::int64_t j = 0; j < columns; j += kLanes)
+      store(to[i] + j, pairsOf(load(from + j),
+                               i + half < rows ? load(from + half * stride + j)
+                                               : Vector{}));
+}
+
+/// Pairs the first half of the columns with the second.
+static void pairColumns(const float *from, std::int64_t stride,
+                        std::int64_t rows, std::int64_t columns, Tile to) {
+  const std::int64_t half = (columns + 1) / 2;
+  for (std::int64_t i = 0; i < rows; ++i, from += stride)
+    forEachVector(half, [&](std::int64_t j, auto lanes) {
+      const auto partners = std::min<std::int64_t>(lanes, columns - half - j);
+      store(to[i] + j,
+            pairsOf(load(from + j, lanes), load(from + half + j, partners)));
+    });
+}
+
+// One instruction adds two products to each lane of a sum. So both factors are
+// copied in blocks, with two terms in the place of each float: of 5 terms, the
+// pairs are (0, 3), (1, 4), and 2 with a zero. Any pairing gives the same sum,
+// and this one needs no shuffle.
+void kernels::multiplyBf16(Factor a, Tile b, Tile c, std::int64_t m,
+                           std::int64_t n, std::int64_t k, bool adds) {
+  constexpr std::int64_t kBlock = 64;
+  alignas(64) float leftData[kBlock * kBlock / 2],
+      rightData[kBlock * kBlock / 2];
+  const bool isPlain = a.columnStride == 1;
+  const Tile left = {leftData, isPlain ? kBlock / 2 : kBlock};
+  const Tile right = {rightData, kBlock};
+  for (std::int64_t l = 0; l == 0 || l < k; l += kBlock) {
+    const std::int64_t terms = std::min(kBlock, k - l);
+    for (std::int64_t j = 0; j < n; j += kBlock) {
+      const std::int64_t columns = std::min(kBlock, n - j);
+      pairRows(b[l] + j, b.stride, terms, columns, right);
+      for (std::int64_t i = 0; i < m; i += kBlock) {
+        const std::int64_t rows = std::min(kBlock, m - i);
+        const float *first = a.data + i * a.rowStride + l * a.columnStride;
+        if (isPlain)
+          pairColumns(first, a.rowStride, rows, terms, left);
+        else
+          pairRows(first, a.columnStride, terms, rows, left);
+        multiplyTiles<Terms::pairs>(isPlain ? plain(left) : transposed(left),
+                                    right, c.from(i, j), rows, columns,
+                                    (terms + 1) / 2, adds || l > 0);
+      }
+    }
   }
 }
 

@@ -48,6 +48,13 @@ inline Factor transposed(Tile tile) { return {tile.data, 1, tile.stride}; }
 void multiply(Factor a, Tile b, Tile c, std::int64_t m, std::int64_t n,
               std::int64_t k, bool adds);
 
+/// Whether `multiplyBf16` is faster than `multiply` on this processor.
+bool hasFastBf16Tiles();
+/// Does as `multiply` with factors that it rounds to bf16; `a` is a plain or a
+/// transposed tile. It needs `hasFastBf16Tiles()`.
+void multiplyBf16(Factor a, Tile b, Tile c, std::int64_t m, std::int64_t n,
+                  std::int64_t k, bool adds);
+
 /// Transposes kLanes vectors.
 PARTITA_INLINE void transpose(Vector (&rows)[kLanes]) {
 #pragma GCC unroll 4
