@@ -15,6 +15,7 @@ partita_add_runtime_library(PartitaRuntimeBase
   Launch.cpp
   MixCodes.cpp
   Notes.cpp
+  PackedWeights.cpp
   Parallel.cpp
   ProgramPath.cpp
   Replicas.cpp

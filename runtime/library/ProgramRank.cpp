@@ -47,6 +47,7 @@ void ProgramRank::write(const ListedTensor &variable, const ArrayView &array) {
 void ProgramRank::refresh() {
   if (!std::exchange(isStale, false))
     return;
+  packed.reset();
   issue("refresh", [this] { emitted->refresh(); });
   finishStreams();
 }
@@ -117,6 +118,7 @@ std::string ProgramRank::findFault() {
 
 void ProgramRank::step(float *loss) {
   refresh();
+  packed.reset();
   if (const Input *labels = ignorableLabels(program)) {
     double weight = written->weighLabels();
     world->sum(&weight, 1);
@@ -154,11 +156,14 @@ void ProgramRank::predict() {
     isStale = true;
   }
   refresh();
+  if (!packed)
+    packed.emplace(program, *rank);
   predicted.clear();
   for (std::int64_t first = 0; first < program.globalBatch;
        first += program.inputBatch()) {
     written->loadForPrediction(first);
     const EvaluatedBatch place(program, *rank, first);
+    const PackedWeights::Use use(*packed);
     issue("predict", [this] { emitted->predict(); });
     finishStreams();
     for (const Tensor &each : program.predictions)

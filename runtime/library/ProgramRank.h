@@ -9,6 +9,7 @@
 #ifndef PARTITA_RUNTIME_LIBRARY_PROGRAMRANK_H
 #define PARTITA_RUNTIME_LIBRARY_PROGRAMRANK_H
 
+#include "base/PackedWeights.h"
 #include "library/LibraryRank.h"
 #include "library/WrittenBatch.h"
 #include "step/GradientGuard.h"
@@ -52,6 +53,8 @@ private:
   std::optional<GradientGuard> guard;
   std::optional<Snapshot> snapshot;
   std::optional<WeightAverage> average;
+  /// These last from a prediction until the weights change.
+  std::optional<PackedWeights> packed;
   /// The scalar results of the last step, which rank 0 sends to all ranks.
   struct Figures {
     float loss = 0, gradientNorm = 0, lossScale = 0, unscale = 1;

@@ -74,6 +74,9 @@ def expect_same_training(h: Harness, data: Data, plan: str) -> Library:
     )
     library = build_library("train.src", h.target)
     with Program(library, seed=SEED) as program:
+        # The weights that this packs must not outlast a step.
+        program.write(**batch_of(data, 0))
+        program.call("predict")
         assert train(program, data) == np.float32(metric("loss")).tolist()
         program.write(**batch_of(data, 0))
         program.call("predict")
@@ -103,6 +106,23 @@ def test_plans(h: Harness) -> None:
         "--ranks 2 --optimizer adamw_8bit --comm-precision bf16",
     ):
         expect_same_training(h, data, plan)
+
+
+@forms("cpu")
+def test_predictions_follow_written_weights(h: Harness) -> None:
+    x = torch.randn(BATCH, 64)
+    model = nn.Linear(64, 64)
+    export(model, {"x": x}, BATCH)
+    h.compile("--optimizer adam")
+    with Program(build_library("train.src", h.target)) as program, torch.no_grad():
+        for _ in range(2):
+            model.reset_parameters()
+            program.write(
+                x=x.numpy(), weight=model.weight.numpy(), bias=model.bias.numpy()
+            )
+            for _ in range(2):
+                program.call("predict")
+                np.testing.assert_allclose(program.read("y"), model(x), atol=1e-5)
 
 
 @forms("cuda", full="cpu-plans cuda-plans")

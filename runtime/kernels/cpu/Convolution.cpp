@@ -224,10 +224,10 @@ ProductPtr Problem::sequenceOf(const OneDnnPrimitive &conv) const {
   auto state = std::make_unique<SequenceConv>();
   OneDnnSequence &sequence = state->sequence;
   std::vector<std::pair<int, Slot>> arguments;
-  for (int i = 0; i < 2; ++i)
-    arguments.push_back(
-        {names[i],
-         sequence.reordered(sequence.addTensor(given[i]), wanted[i])});
+  Slot first = sequence.addTensor(given[0]),
+       second = sequence.addTensor(given[1]);
+  arguments.push_back({names[0], sequence.reordered(first, wanted[0])});
+  arguments.push_back({names[1], sequence.packed(second, wanted[1])});
   Slot result = sequence.addTensor(given[2]);
   Slot staged = sequence.stagedFor(result, wanted[2]);
   arguments.push_back({names[2], staged});

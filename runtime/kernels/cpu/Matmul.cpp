@@ -27,27 +27,32 @@ using Slot = OneDnnSequence::Slot;
 namespace {
 struct MatmulState final : Product {
   MatmulState(const MatmulSizes &sizes, Epilogue epilogue, DType resultType)
-      : sizes(sizes), addsBias(epilogue != Epilogue::none),
+      : sizes(sizes), hasBias(epilogue != Epilogue::none),
         relu(epilogue == Epilogue::biasRelu), resultType(resultType) {}
 
   void run(const void *a, const void *b, const float *bias,
            void *y) const override;
   std::size_t bytes() const override {
-    return sequence ? sequence->workspaceBytes() : 0;
+    return std::max(sequence ? sequence->workspaceBytes() : 0,
+                    packing ? packing->workspaceBytes() : 0);
   }
   template <typename Element> void follow(const float *bias, Element *y) const;
+  /// oneDNN would multiply the bias by alpha.
+  bool fusesBias() const { return hasBias && sizes.alpha == 1.0f; }
+  std::optional<OneDnnSequence> sequenceOf(DType factors, bool packs) const;
 
   MatmulSizes sizes;
   /// Neither where the result is empty or a sum of nothing.
   std::optional<OneDnnSequence> sequence;
   bool usesSgemm = false;
-  /// What is left to do behind the library.
-  bool addsBias, relu;
+  /// This takes their place where the packed form of b can be kept.
+  std::optional<OneDnnSequence> packing;
+  bool hasBias, relu;
   DType resultType;
 };
 } // namespace
 
-/// Adds the bias to each row and takes the maximum with 0, where NaN stays NaN.
+/// Adds any bias to each row and takes the maximum with 0, where NaN stays NaN.
 template <typename Element>
 void MatmulState::follow(const float *bias, Element *y) const {
   parallelFor(sizes.batch * sizes.m, sizes.n,
@@ -56,7 +61,7 @@ void MatmulState::follow(const float *bias, Element *y) const {
                   Element *row = y + i * sizes.n;
                   forEachVector(sizes.n, [&](std::int64_t j, auto lanes) {
                     Vector sum = load(row + j, lanes);
-                    if (addsBias)
+                    if (bias)
                       sum += load(bias + j, lanes);
                     if (relu)
                       sum = sum < 0.0f ? Vector{} : sum;
@@ -68,16 +73,20 @@ void MatmulState::follow(const float *bias, Element *y) const {
 
 void MatmulState::run(const void *a, const void *b, const float *bias,
                       void *y) const {
-  if (sequence) {
-    const void *tensors[] = {a, b, y, bias};
-    sequence->run(tensors);
+  const void *tensors[] = {a, b, y, bias};
+  const auto &primitive =
+      packing && packing->keepsPacked(tensors) ? packing : sequence;
+  if (primitive) {
+    primitive->run(tensors);
   } else if (usesSgemm) {
-    sgemm(sizes, static_cast<const float *>(a), static_cast<const float *>(b),
-          static_cast<float *>(y));
+    gemm(sizes, static_cast<const float *>(a), static_cast<const float *>(b),
+         static_cast<float *>(y));
   } else if (!sizes.accumulate) {
     std::fill_n(static_cast<float *>(y), sizes.batch * sizes.m * sizes.n, 0.0f);
   }
-  if (!addsBias && !relu)
+  if (!hasBias || (primitive && fusesBias()))
+    bias = nullptr;
+  if (!bias && !relu)
     return;
   if (resultType == DType::bf16)
     follow(bias, static_cast<bfloat16 *>(y));
@@ -97,42 +106,51 @@ static dnnl::memory::desc operandDesc(std::int64_t batch, std::int64_t rows,
   return stridedDesc({matrices, rows, columns}, {apart, columns, 1}, type);
 }
 
-/// The product by oneDNN's primitive; null where it has no fast code for bf16.
-static ProductPtr byPrimitive(const MatmulSizes &sizes, Epilogue epilogue,
-                              ProductTypes types) {
-  auto state = std::make_unique<MatmulState>(sizes, epilogue, types.result);
-  auto a = operandDesc(sizes.batch, sizes.m, sizes.k, sizes.transA,
-                       sizes.strideA, types.factors);
-  auto b = operandDesc(sizes.batch, sizes.k, sizes.n, sizes.transB,
-                       sizes.strideB, types.factors);
-  auto y = plainDesc({sizes.batch, sizes.m, sizes.n}, types.result);
-  // oneDNN would multiply the bias by alpha.
-  bool fusesBias = state->addsBias && sizes.alpha == 1.0f;
-  state->addsBias &= !fusesBias;
-  auto bias = fusesBias ? plainDesc({1, 1, sizes.n}) : dnnl::memory::desc();
-  bool isHalf = types.factors != DType::f32;
+/// Returns oneDNN's primitive, unless it has no fast code for bf16. If it
+/// `packs`, oneDNN chooses the layout of b, as it does for single matrices.
+std::optional<OneDnnSequence> MatmulState::sequenceOf(DType factors,
+                                                      bool packs) const {
+  auto desc = [&](std::int64_t rows, std::int64_t columns, bool transposed,
+                  std::int64_t stride, DType type) {
+    if (!packs)
+      return operandDesc(sizes.batch, rows, columns, transposed, stride, type);
+    return stridedDesc({rows, columns},
+                       transposed ? Dims{1, rows} : Dims{columns, 1}, type);
+  };
+  auto a = desc(sizes.m, sizes.k, sizes.transA, sizes.strideA, factors);
+  auto b = desc(sizes.k, sizes.n, sizes.transB, sizes.strideB, factors);
+  auto y = desc(sizes.m, sizes.n, false, sizes.m * sizes.n, resultType);
+  auto bias = fusesBias() ? desc(1, sizes.n, false, 0, DType::f32)
+                          : dnnl::memory::desc();
+  bool isOptional = packs || factors != DType::f32;
   try {
     OneDnnPrimitive product =
-        makeMatmul(a, b, y, sizes.alpha, sizes.accumulate, bias);
-    if (isHalf && product.isReference())
-      return nullptr;
-    OneDnnSequence &sequence = state->sequence.emplace();
+        makeMatmul(a, packs ? anyDesc({sizes.k, sizes.n}, factors) : b, y,
+                   sizes.alpha, sizes.accumulate, bias);
+    // Only the brgemm kernels have a layout that is worth a copy.
+    if ((isOptional && product.isReference()) ||
+        (packs && !product.implementation.starts_with("brg")))
+      return std::nullopt;
+    OneDnnSequence result;
+    Slot left = result.addTensor(a), right = result.addTensor(b);
+    if (packs)
+      right = result.packed(right, product.w, /*isOnlyKept=*/true);
     std::vector<std::pair<int, Slot>> arguments = {
-        {DNNL_ARG_SRC, sequence.addTensor(a)},
-        {DNNL_ARG_WEIGHTS, sequence.addTensor(b)},
-        {DNNL_ARG_DST, sequence.addTensor(y)}};
-    if (fusesBias)
-      arguments.push_back({DNNL_ARG_BIAS, sequence.addTensor(bias)});
-    sequence.add(product, arguments);
+        {DNNL_ARG_SRC, left},
+        {DNNL_ARG_WEIGHTS, right},
+        {DNNL_ARG_DST, result.addTensor(y)}};
+    if (fusesBias())
+      arguments.push_back({DNNL_ARG_BIAS, result.addTensor(bias)});
+    result.add(product, arguments);
+    return result;
   } catch (const dnnl::error &error) {
-    if (isHalf)
-      return nullptr;
+    if (isOptional)
+      return std::nullopt;
     throw Error("matmul: oneDNN refuses the product of " +
                 toString({sizes.batch, sizes.m, sizes.k}) + " and " +
                 toString({sizes.batch, sizes.k, sizes.n}) + ": " +
                 error.what());
   }
-  return state;
 }
 
 /// Whether this is an Intel processor with AVX-512.
@@ -159,6 +177,22 @@ static bool suitsSgemm(const MatmulSizes &sizes) {
   return sizes.m % 512 != 0 || sizes.n > 512 || sizes.m < 3 * sizes.n;
 }
 
+/// The product by oneDNN; null where it has no fast code for bf16.
+static ProductPtr byOneDnn(const MatmulSizes &sizes, Epilogue epilogue,
+                           ProductTypes types) {
+  auto state = std::make_unique<MatmulState>(sizes, epilogue, types.result);
+  state->usesSgemm = types.factors == DType::f32 && suitsSgemm(sizes);
+  if (!state->usesSgemm) {
+    state->sequence = state->sequenceOf(types.factors, /*packs=*/false);
+    if (!state->sequence)
+      return nullptr;
+  }
+  // Other products are not those of a layer's input and its weight.
+  if (sizes.batch == 1 && !sizes.transA)
+    state->packing = state->sequenceOf(types.factors, /*packs=*/true);
+  return state;
+}
+
 ProductPtr kernels::prepareMatmul(const MatmulSizes &given, Epilogue epilogue,
                                   ProductTypes types) {
   MatmulSizes sizes = given;
@@ -172,20 +206,16 @@ ProductPtr kernels::prepareMatmul(const MatmulSizes &given, Epilogue epilogue,
   auto rounded = [&](ProductPtr floats) {
     return narrowed(std::move(floats), types.result, count, sizes.accumulate);
   };
-  auto state = std::make_unique<MatmulState>(sizes, epilogue, DType::f32);
   if (count == 0 || sizes.k == 0)
-    return rounded(std::move(state));
-  if (types.factors == DType::f32) {
-    state->usesSgemm = suitsSgemm(sizes);
-    return state->usesSgemm ? std::move(state)
-                            : byPrimitive(sizes, epilogue, types);
-  }
+    return rounded(std::make_unique<MatmulState>(sizes, epilogue, DType::f32));
+  if (types.factors == DType::f32)
+    return byOneDnn(sizes, epilogue, types);
   if (oneDnnHasBf16()) {
     // A bias that is added behind the library needs the sums unrounded.
     if (epilogue == Epilogue::none || sizes.alpha == 1.0f)
-      if (ProductPtr product = byPrimitive(sizes, epilogue, types))
+      if (ProductPtr product = byOneDnn(sizes, epilogue, types))
         return product;
-    if (ProductPtr product = byPrimitive(sizes, epilogue, {types.factors}))
+    if (ProductPtr product = byOneDnn(sizes, epilogue, {types.factors}))
       return rounded(std::move(product));
   }
   if (double(count) * double(sizes.k) >= kNotableProducts)

@@ -15,6 +15,8 @@
 
 #include "KernelState.h"
 
+#include <utility>
+
 using namespace partita;
 using namespace partita::kernels;
 using dnnl::memory;
@@ -176,8 +178,8 @@ OneDnnPrimitive kernels::makeMatmul(const memory::desc &a,
           desc.dst_desc(),    desc.scratchpad_desc(), desc.impl_info_str()};
 }
 
-void kernels::sgemm(const MatmulSizes &sizes, const float *a, const float *b,
-                    float *y) {
+void kernels::gemm(const MatmulSizes &sizes, const float *a, const float *b,
+                   float *y) {
   dnnl::error::wrap_c_api(
       dnnl_sgemm(sizes.transA ? 'T' : 'N', sizes.transB ? 'T' : 'N', sizes.m,
                  sizes.n, sizes.k, sizes.alpha, a,
@@ -185,6 +187,40 @@ void kernels::sgemm(const MatmulSizes &sizes, const float *a, const float *b,
                  sizes.transB ? sizes.k : sizes.n,
                  sizes.accumulate ? 1.0f : 0.0f, y, sizes.n),
       "cannot run oneDNN's sgemm");
+}
+
+/// oneDNN has no gemm for bf16 in its interface, but a matmul that learns its
+/// sizes when it runs calls one.
+static dnnl::matmul matmulOfAnySize(bool accumulates) {
+  const Dims open = {DNNL_RUNTIME_DIM_VAL, DNNL_RUNTIME_DIM_VAL};
+  const memory::desc factor = stridedDesc(open, open, DType::bf16);
+  dnnl::post_ops sum;
+  if (accumulates)
+    sum.append_sum();
+  dnnl::primitive_attr attributes;
+  attributes.set_post_ops(sum);
+  return {describe<dnnl::matmul>(attributes, nullptr, factor, factor,
+                                 stridedDesc(open, {DNNL_RUNTIME_DIM_VAL, 1}))};
+}
+
+void kernels::gemm(const MatmulSizes &sizes, const bfloat16 *a,
+                   const bfloat16 *b, float *y) {
+  thread_local const dnnl::matmul overwriting = matmulOfAnySize(false),
+                                  adding = matmulOfAnySize(true);
+  auto matrix = [](const void *data, std::int64_t rows, std::int64_t columns,
+                   bool isTransposed, DType type) {
+    const Dims strides = isTransposed ? Dims{1, rows} : Dims{columns, 1};
+    return memory(stridedDesc({rows, columns}, strides, type), oneDnnEngine(),
+                  const_cast<void *>(data));
+  };
+  (sizes.accumulate ? adding : overwriting)
+      .execute(
+          oneDnnStream(),
+          {{DNNL_ARG_SRC,
+            matrix(a, sizes.m, sizes.k, sizes.transA, DType::bf16)},
+           {DNNL_ARG_WEIGHTS,
+            matrix(b, sizes.k, sizes.n, sizes.transB, DType::bf16)},
+           {DNNL_ARG_DST, matrix(y, sizes.m, sizes.n, false, DType::f32)}});
 }
 
 //===----------------------------------------------------------------------===//
@@ -212,6 +248,24 @@ OneDnnSequence::Slot OneDnnSequence::reordered(Slot slot,
   Slot target = stagedFor(slot, desc);
   addReorder(slot, target);
   return target;
+}
+
+OneDnnSequence::Slot OneDnnSequence::packed(Slot slot, const memory::desc &desc,
+                                            bool isOnlyKept) {
+  if (slots[slot].memory.get_desc() == desc)
+    return slot;
+  Slot target = isOnlyKept ? addSlot(desc, 0) : addIntermediate(desc);
+  packing = {slot, target, steps.size(), desc.get_size()};
+  addReorder(slot, target);
+  return target;
+}
+
+PackedWeights::Copy *
+OneDnnSequence::copyOfWeight(const void *const *tensors) const {
+  if (!packing)
+    return nullptr;
+  return PackedWeights::find(this, tensors[-1 - slots[packing->from].offset],
+                             packing->bytes);
 }
 
 OneDnnSequence::Slot OneDnnSequence::stagedFor(Slot slot,
@@ -245,18 +299,26 @@ void OneDnnSequence::add(const OneDnnPrimitive &primitive,
 
 void OneDnnSequence::run(const void *const *tensors) const {
   char *base = bytes > 0 ? static_cast<char *>(workspace(bytes)) : nullptr;
+  PackedWeights::Copy *copy = copyOfWeight(tensors);
+  const Tensor *kept = copy ? &slots[packing->to] : nullptr;
+  const Step *done = copy && std::exchange(copy->isFilled, true)
+                         ? &steps[packing->step]
+                         : nullptr;
   for (const Tensor &slot : slots) {
-    void *data = slot.offset < 0 ? const_cast<void *>(tensors[-1 - slot.offset])
-                                 : base + slot.offset;
+    void *data = &slot == kept ? copy->data.get()
+                 : slot.offset < 0
+                     ? const_cast<void *>(tensors[-1 - slot.offset])
+                     : base + slot.offset;
     // Setting a pointer makes oneDNN zero the padding of a blocked layout.
     if (slot.memory.get_data_handle() != data)
       slot.memory.set_data_handle(data);
   }
   dnnl_stream_t stream = oneDnnStream().get();
   for (const Step &step : steps)
-    dnnl::error::wrap_c_api(
-        dnnl_primitive_execute(step.primitive.get(), stream,
-                               static_cast<int>(step.arguments.size()),
-                               step.arguments.data()),
-        "cannot run a oneDNN primitive");
+    if (&step != done)
+      dnnl::error::wrap_c_api(
+          dnnl_primitive_execute(step.primitive.get(), stream,
+                                 static_cast<int>(step.arguments.size()),
+                                 step.arguments.data()),
+          "cannot run a oneDNN primitive");
 }

@@ -14,9 +14,12 @@
 #ifndef PARTITA_KERNELS_CPU_ONEDNN_H
 #define PARTITA_KERNELS_CPU_ONEDNN_H
 
+#include "base/PackedWeights.h"
+#include "partita/half.h"
 #include "partita/kernels.h"
 
 #include <oneapi/dnnl/dnnl.hpp>
+#include <optional>
 
 namespace partita::kernels {
 
@@ -67,7 +70,11 @@ OneDnnPrimitive makeMatmul(const dnnl::memory::desc &a,
                            const dnnl::memory::desc &bias = {});
 
 /// One product of floats by oneDNN's sgemm, at once.
-void sgemm(const MatmulSizes &sizes, const float *a, const float *b, float *y);
+void gemm(const MatmulSizes &sizes, const float *a, const float *b, float *y);
+/// The same for factors of bf16 and an `alpha` of 1. It needs AVX-512, and is
+/// fast only if `oneDnnHasBf16()`.
+void gemm(const MatmulSizes &sizes, const bfloat16 *a, const bfloat16 *b,
+          float *y);
 
 /// A fixed sequence of primitives over the caller's tensors and intermediate
 /// ones in the thread's workspace. Built once, then run any number of times
@@ -85,6 +92,15 @@ public:
   /// Adds a reorder of `slot` into the layout and returns where it goes, or
   /// `slot` itself when it has that layout already.
   Slot reordered(Slot slot, const dnnl::memory::desc &desc);
+  /// Does the same for one of the caller's tensors that may be a weight, and
+  /// skips the reorder where PackedWeights has its result. With `isOnlyKept`
+  /// the workspace has no room for it, and `run` needs `keepsPacked`.
+  Slot packed(Slot slot, const dnnl::memory::desc &desc,
+              bool isOnlyKept = false);
+  /// Whether PackedWeights has room for the result of `packed`.
+  bool keepsPacked(const void *const *tensors) const {
+    return copyOfWeight(tensors) != nullptr;
+  }
   /// Where a primitive may write a result of this layout that is to end in
   /// `slot`: `slot` itself, or an intermediate to be reordered into it.
   Slot stagedFor(Slot slot, const dnnl::memory::desc &desc);
@@ -111,10 +127,18 @@ private:
     std::vector<dnnl_exec_arg_t> arguments;
   };
 
+  /// The step with this number reorders a weight.
+  struct Packing {
+    Slot from, to;
+    std::size_t step, bytes;
+  };
+
   Slot addSlot(const dnnl::memory::desc &desc, std::ptrdiff_t offset);
+  PackedWeights::Copy *copyOfWeight(const void *const *tensors) const;
 
   std::vector<Tensor> slots;
   std::vector<Step> steps;
+  std::optional<Packing> packing;
   std::ptrdiff_t tensorCount = 0;
   std::size_t bytes = 0;
 };

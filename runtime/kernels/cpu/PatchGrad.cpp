@@ -91,9 +91,9 @@ void PatchGrad::run(const void *x, const void *dy, const float *,
                 });
     MatmulSizes product{1, sizes.outChannels, width, count * out[1], true};
     product.accumulate = first > 0;
-    sgemm(product,
-          static_cast<const float *>(dy) + first * out[1] * sizes.outChannels,
-          patches, taps == 1 ? to : sums);
+    gemm(product,
+         static_cast<const float *>(dy) + first * out[1] * sizes.outChannels,
+         patches, taps == 1 ? to : sums);
   }
   if (taps == 1)
     return;

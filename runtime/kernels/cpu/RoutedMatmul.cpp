@@ -5,8 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A thread takes an expert, copies its rows together and calls sgemm, whose
-// sizes may change from call to call. Factors of bf16 become floats on the way.
+// A thread takes an expert, copies its rows together and calls a gemm, whose
+// sizes may change from call to call. Factors of bf16 become floats on the way
+// if the processor has no instructions for them.
 //
 //===----------------------------------------------------------------------===//
 
@@ -23,7 +24,7 @@ using namespace partita::kernels;
 
 namespace {
 
-/// sgemm packs an expert's matrix in each call, which this many rows repay.
+/// A gemm packs an expert's matrix in each call, which this many rows repay.
 constexpr std::int64_t kMostRows = 512;
 
 /// Writes the `order` of SortChoices for the `experts` experts from number
@@ -70,9 +71,11 @@ struct SortedRows {
 struct RoutedState final : Kernel::State {
   RoutedState(const char *kernel, const RoutedSizes &sizes, bool isGrad)
       : sizes(sizes), rows(sizes.tokens * sizes.choices),
-        pieceRows(std::min(rows, kMostRows)) {
+        pieceRows(std::min(rows, kMostRows)),
+        keepsHalves(sizes.factors == DType::bf16 && oneDnnHasBf16()) {
     checkRouted(kernel, sizes, /*hasF16=*/false);
-    bool widensMatrix = (isGrad ? sizes.gradient : sizes.factors) != DType::f32;
+    bool widensMatrix = isGrad ? sizes.gradient != DType::f32
+                               : sizes.factors != DType::f32 && !keepsHalves;
     sortBytes =
         cacheLines((sizes.experts + 2 + 2 * rows) * sizeof(std::int64_t));
     termBytes = isGrad || sizes.yPerChoice
@@ -98,30 +101,40 @@ struct RoutedState final : Kernel::State {
   /// Finds the held experts in `order`, which it computes if that is null.
   SortedRows sort(const std::int64_t *chosen, const std::int64_t *order,
                   std::byte *space) const;
-  /// Copies the rows at `count` places of x or dy behind each other, as floats.
-  void gather(const void *tensor, std::int64_t width, bool isPerChoice,
-              const std::int64_t *rowAt, std::int64_t count, float *to) const;
+  /// Copies the rows at `count` places of x or dy behind each other, into
+  /// `room` for as many floats, and returns them.
+  template <typename Factor>
+  const Factor *gather(const void *tensor, std::int64_t width, bool isPerChoice,
+                       const std::int64_t *rowAt, std::int64_t count,
+                       void *room) const;
   /// Calls `body(expert, thread)`. Where one expert has most of the work, they
-  /// take turns and sgemm uses all threads.
+  /// take turns and the gemm uses all threads.
   template <typename Body>
   void forEachExpert(const SortedRows &sorted, const Body &body) const;
 
+  /// `Factor` is the type that the gemm multiplies.
+  template <typename Factor>
   void multiply(const void *x, const void *w, const std::int64_t *chosen,
                 const std::int64_t *order, void *y) const;
   void addUp(const SortedRows &sorted, const float *terms, void *y) const;
+  template <typename Factor>
   void gradient(const void *x, const void *dy, const std::int64_t *chosen,
                 const std::int64_t *order, void *dw, Store store) const;
 
   RoutedSizes sizes;
   std::int64_t rows, pieceRows;
+  bool keepsHalves;
   std::size_t sortBytes = 0, termBytes = 0, threadBytes = 0;
 };
 
 template <typename From, typename To>
 void copyRow(const From *from, To *to, std::int64_t width) {
-  forEachVector(width, [=](std::int64_t i, auto lanes) {
-    store(to + i, load(from + i, lanes), lanes);
-  });
+  if constexpr (std::is_same_v<From, To>)
+    std::copy_n(from, width, to);
+  else
+    forEachVector(width, [=](std::int64_t i, auto lanes) {
+      store(to + i, load(from + i, lanes), lanes);
+    });
 }
 
 /// Calls visit(y) with a pointer to the elements of `type`, f32 or bf16.
@@ -154,14 +167,17 @@ SortedRows RoutedState::sort(const std::int64_t *chosen,
   return {offsets, order, order + rows, offsets[0], offsets[sizes.experts]};
 }
 
-void RoutedState::gather(const void *tensor, std::int64_t width,
-                         bool isPerChoice, const std::int64_t *rowAt,
-                         std::int64_t count, float *to) const {
+template <typename Factor>
+const Factor *RoutedState::gather(const void *tensor, std::int64_t width,
+                                  bool isPerChoice, const std::int64_t *rowAt,
+                                  std::int64_t count, void *room) const {
   std::int64_t sharing = isPerChoice ? 1 : sizes.choices;
+  auto *to = static_cast<Factor *>(room);
   withElements(sizes.factors, tensor, [&](const auto *from) {
     for (std::int64_t i = 0; i < count; ++i)
       copyRow(from + rowAt[i] / sharing * width, to + i * width, width);
   });
+  return to;
 }
 
 template <typename Body>
@@ -174,6 +190,7 @@ void RoutedState::forEachExpert(const SortedRows &sorted,
   parallelTasks(sizes.experts, isSpread ? all * sizes.k * sizes.n : 0, body);
 }
 
+template <typename Factor>
 void RoutedState::multiply(const void *x, const void *w,
                            const std::int64_t *chosen,
                            const std::int64_t *order, void *y) const {
@@ -183,20 +200,20 @@ void RoutedState::multiply(const void *x, const void *w,
   forEachExpert(sorted, [&](std::int64_t expert, int thread) {
     std::int64_t begin = sorted.offsets[expert],
                  end = sorted.offsets[expert + 1];
-    float *in = scratchIn(space, thread), *out = in + pieceRows * k,
-          *widened = out + pieceRows * n;
-    const float *matrix = widened;
-    if (sizes.factors == DType::f32)
-      matrix = static_cast<const float *>(w) + expert * k * n;
+    float *in = scratchIn(space, thread), *out = in + pieceRows * k;
+    auto *widened = reinterpret_cast<Factor *>(out + pieceRows * n);
+    const Factor *matrix = widened;
+    if (sizes.factors == DType::f32 || keepsHalves)
+      matrix = static_cast<const Factor *>(w) + expert * k * n;
     else if (begin < end)
       copyRow(static_cast<const bfloat16 *>(w) + expert * k * n, widened,
               k * n);
     for (; begin < end; begin += pieceRows) {
       std::int64_t count = std::min(pieceRows, end - begin);
       const std::int64_t *rowAt = sorted.rowAt + begin;
-      gather(x, k, sizes.xPerChoice, rowAt, count, in);
-      sgemm({1, count, n, k, /*transA=*/false, sizes.transW}, in, matrix,
-            sizes.yPerChoice ? out : termsIn(space) + begin * n);
+      gemm({1, count, n, k, /*transA=*/false, sizes.transW},
+           gather<Factor>(x, k, sizes.xPerChoice, rowAt, count, in), matrix,
+           sizes.yPerChoice ? out : termsIn(space) + begin * n);
       withResult(sizes.result, y, [&](auto *to) {
         for (std::int64_t i = 0; sizes.yPerChoice && i < count; ++i)
           copyRow(out + i * n, to + rowAt[i] * n, n);
@@ -234,6 +251,7 @@ void RoutedState::addUp(const SortedRows &sorted, const float *terms,
   });
 }
 
+template <typename Factor>
 void RoutedState::gradient(const void *x, const void *dy,
                            const std::int64_t *chosen,
                            const std::int64_t *order, void *dw,
@@ -256,9 +274,10 @@ void RoutedState::gradient(const void *x, const void *dy,
       std::fill_n(matrix, k * n, 0.0f);
     for (; begin < end; begin += pieceRows) {
       product.k = std::min(pieceRows, end - begin);
-      gather(x, k, sizes.xPerChoice, sorted.rowAt + begin, product.k, in);
-      gather(dy, n, sizes.yPerChoice, sorted.rowAt + begin, product.k, out);
-      sgemm(product, sizes.transW ? out : in, sizes.transW ? in : out, matrix);
+      const std::int64_t *rowAt = sorted.rowAt + begin;
+      auto *a = gather<Factor>(x, k, sizes.xPerChoice, rowAt, product.k, in);
+      auto *b = gather<Factor>(dy, n, sizes.yPerChoice, rowAt, product.k, out);
+      gemm(product, sizes.transW ? b : a, sizes.transW ? a : b, matrix);
       product.accumulate = true;
     }
     if (isRounded)
@@ -286,8 +305,12 @@ void RoutedMatmul::operator()(Stream &stream, const void *x, const void *w,
                               const std::int64_t *chosen,
                               const std::int64_t *order, void *y) const {
   const auto *routed = &as<RoutedState>(state);
-  stream.run("routed matmul",
-             [=] { routed->multiply(x, w, chosen, order, y); });
+  stream.run("routed matmul", [=] {
+    if (routed->keepsHalves)
+      routed->multiply<bfloat16>(x, w, chosen, order, y);
+    else
+      routed->multiply<float>(x, w, chosen, order, y);
+  });
 }
 
 RoutedMatmulGrad::RoutedMatmulGrad(Device &, const RoutedSizes &sizes)
@@ -299,8 +322,12 @@ void RoutedMatmulGrad::operator()(Stream &stream, const void *x, const void *dy,
                                   const std::int64_t *order, void *dw,
                                   Store store) const {
   const auto *routed = &as<RoutedState>(state);
-  stream.run("routed matmul gradient",
-             [=] { routed->gradient(x, dy, chosen, order, dw, store); });
+  stream.run("routed matmul gradient", [=] {
+    if (routed->keepsHalves)
+      routed->gradient<bfloat16>(x, dy, chosen, order, dw, store);
+    else
+      routed->gradient<float>(x, dy, chosen, order, dw, store);
+  });
 }
 
 void RoutedMatmul::operator()(Stream &stream, const void *x, const void *w,

@@ -7,6 +7,8 @@
 
 #include "train/loop/ForwardBatches.h"
 
+#include "base/PackedWeights.h"
+
 #include <algorithm>
 #include <numeric>
 #include <utility>
@@ -80,6 +82,7 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
                                : inOneShape(run, data);
   sequence.groups = std::min(sequence.groups, mostBatches);
   std::unique_ptr<Loader> loader = run.steps->makeLoader(data, sequence);
+  PackedWeights packed(run.program, rank);
   std::string broken;
   std::int64_t done = 0, sample = 0;
   auto runBatch = [&](std::int64_t index, const BatchGroup &group,
@@ -91,6 +94,7 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
     std::int64_t first = 0;
     {
       const EvaluatedBatch place(program, rank, sample);
+      const PackedWeights::Use use(packed);
       first = rank.firstSample;
       run.steps->issue(phase, ++done, work);
     }
