@@ -193,19 +193,26 @@ std::optional<OneDnnPrimitive> Problem::primitiveIn(Layout layout) const {
   Dims skipped;
   for (std::int64_t dilation : sizes.dilations)
     skipped.push_back(dilation - 1);
-  OneDnnConv conv{imageDesc(x, layout, typeOf(ConvPass::inputGrad)),
-                  anyDesc(w, typeOf(ConvPass::filterGrad)),
-                  plainDesc({sizes.outChannels}),
-                  imageDesc(y, layout, typeOf(ConvPass::forward)),
-                  sizes.strides,
-                  skipped,
-                  sizes.padLow,
-                  sizes.padHigh,
-                  hasBias};
+  auto withTypes = [&](DType ofX, DType ofW, DType ofY) {
+    return OneDnnConv{imageDesc(x, layout, ofX),
+                      anyDesc(w, ofW),
+                      plainDesc({sizes.outChannels}),
+                      imageDesc(y, layout, ofY),
+                      sizes.strides,
+                      skipped,
+                      sizes.padLow,
+                      sizes.padHigh,
+                      hasBias};
+  };
+  const OneDnnConv conv =
+      withTypes(typeOf(ConvPass::inputGrad), typeOf(ConvPass::filterGrad),
+                typeOf(ConvPass::forward));
+  const OneDnnConv forward =
+      withTypes(types.factors, types.factors, types.factors);
   try {
     return pass == ConvPass::forward     ? makeConvForward(conv)
-           : pass == ConvPass::inputGrad ? makeConvInputGrad(conv)
-                                         : makeConvFilterGrad(conv);
+           : pass == ConvPass::inputGrad ? makeConvInputGrad(conv, forward)
+                                         : makeConvFilterGrad(conv, forward);
   } catch (const dnnl::error &) {
     return std::nullopt;
   }
@@ -332,9 +339,12 @@ ProductPtr Problem::prepare() const {
       product = asMatmul();
     if (!product && sizes.channelsLast)
       product = prepareDepthwise(sizes, pass, types);
-    if (!product && areFloats)
-      product =
-          sizes.channelsLast ? prepareWinograd(sizes, pass) : byNarrowConv();
+    // Vectors of bf16 do twice the multiplications, and Winograd needs a
+    // quarter.
+    if (!product && sizes.channelsLast && (areFloats || !oneDnnHasAmx()))
+      product = prepareWinograd(sizes, pass, types);
+    if (!product && areFloats && !sizes.channelsLast)
+      product = byNarrowConv();
     if (!product && areFloats && sizes.channelsLast)
       product = prepareLongConv(sizes, pass);
     if (!product && areFloats && sizes.channelsLast)

@@ -59,16 +59,20 @@ memory::desc kernels::anyDesc(const Dims &shape, DType type) {
   return memory::desc(shape, nativeType(type), memory::format_tag::any);
 }
 
-bool kernels::oneDnnHasBf16() {
+static bool uses([[maybe_unused]] dnnl::cpu_isa instructions) {
 #ifdef __x86_64__
   // Each instruction set has the bits of those that it includes.
-  auto wanted = static_cast<unsigned>(dnnl::cpu_isa::avx512_core_bf16);
+  auto wanted = static_cast<unsigned>(instructions);
   return (static_cast<unsigned>(dnnl::get_effective_cpu_isa()) & wanted) ==
          wanted;
 #else
   return false;
 #endif
 }
+
+bool kernels::oneDnnHasBf16() { return uses(dnnl::cpu_isa::avx512_core_bf16); }
+
+bool kernels::oneDnnHasAmx() { return uses(dnnl::cpu_isa::avx512_core_amx); }
 
 static dnnl::primitive_attr callerScratchpad() {
   dnnl::primitive_attr attributes;
@@ -130,8 +134,9 @@ OneDnnPrimitive kernels::makeConvForward(const OneDnnConv &conv) {
           desc.impl_info_str()};
 }
 
-OneDnnPrimitive kernels::makeConvInputGrad(const OneDnnConv &conv) {
-  auto hint = describeForward(conv);
+OneDnnPrimitive kernels::makeConvInputGrad(const OneDnnConv &conv,
+                                           const OneDnnConv &forward) {
+  auto hint = describeForward(forward);
   auto desc = describe<dnnl::convolution_backward_data>(
       callerScratchpad(), &hint, dnnl::algorithm::convolution_direct, conv.x,
       conv.w, conv.y, conv.strides, conv.dilations, conv.padLow, conv.padHigh);
@@ -143,8 +148,9 @@ OneDnnPrimitive kernels::makeConvInputGrad(const OneDnnConv &conv) {
           desc.impl_info_str()};
 }
 
-OneDnnPrimitive kernels::makeConvFilterGrad(const OneDnnConv &conv) {
-  auto hint = describeForward(conv);
+OneDnnPrimitive kernels::makeConvFilterGrad(const OneDnnConv &conv,
+                                            const OneDnnConv &forward) {
+  auto hint = describeForward(forward);
   auto desc = describe<dnnl::convolution_backward_weights>(
       callerScratchpad(), &hint, dnnl::algorithm::convolution_direct, conv.x,
       conv.w, conv.y, conv.strides, conv.dilations, conv.padLow, conv.padHigh);

@@ -36,6 +36,8 @@ dnnl::memory::desc anyDesc(const Dims &shape, DType type = DType::f32);
 
 /// Whether oneDNN uses instructions that multiply bf16.
 bool oneDnnHasBf16();
+/// Whether those are Intel's AMX, which multiplies whole tiles.
+bool oneDnnHasAmx();
 
 /// A convolution as oneDNN wants it: the filter has a leading axis of groups
 /// when there are several, `dilations` count the skipped cells.
@@ -58,8 +60,12 @@ struct OneDnnPrimitive {
 
 /// Each throws `dnnl::error` where oneDNN has no implementation.
 OneDnnPrimitive makeConvForward(const OneDnnConv &conv);
-OneDnnPrimitive makeConvInputGrad(const OneDnnConv &conv);
-OneDnnPrimitive makeConvFilterGrad(const OneDnnConv &conv);
+/// oneDNN wants to know the `forward` pass of a gradient, and has none whose
+/// factors differ in type, as they would with a gradient of f32 for bf16.
+OneDnnPrimitive makeConvInputGrad(const OneDnnConv &conv,
+                                  const OneDnnConv &forward);
+OneDnnPrimitive makeConvFilterGrad(const OneDnnConv &conv,
+                                   const OneDnnConv &forward);
 
 /// y = alpha * a * b, plus y if `accumulate`; a is `x`, b is `w` in the result.
 /// A bias is added before the multiplication by alpha.

@@ -44,6 +44,15 @@ ProductPtr widened(ProductPtr floats, std::int64_t first, std::int64_t second);
 ProductPtr narrowed(ProductPtr floats, DType type, std::int64_t count,
                     bool accumulates = false);
 
+/// Calls visit(y) with a pointer to the elements of `type`, f32 or bf16.
+template <typename Visit>
+void withResult(DType type, void *y, const Visit &visit) {
+  if (type == DType::bf16)
+    visit(static_cast<bfloat16 *>(y));
+  else
+    visit(static_cast<float *>(y));
+}
+
 /// See Matmul; the sizes are legal.
 ProductPtr prepareMatmul(const MatmulSizes &sizes, Epilogue epilogue,
                          ProductTypes types);
@@ -54,8 +63,9 @@ ProductPtr prepareMatmul(const MatmulSizes &sizes, Epilogue epilogue,
 /// One filter for each channel.
 ProductPtr prepareDepthwise(const ConvSizes &sizes, ConvPass pass,
                             ProductTypes types);
-/// 3x3 filters of floats at stride 1.
-ProductPtr prepareWinograd(const ConvSizes &sizes, ConvPass pass);
+/// 3x3 filters at stride 1, multiplied as floats.
+ProductPtr prepareWinograd(const ConvSizes &sizes, ConvPass pass,
+                           ProductTypes types);
 /// Long filters of floats over the groups of a signal, at stride 1.
 ProductPtr prepareLongConv(const ConvSizes &sizes, ConvPass pass);
 /// The filter gradient of floats as a matrix product.

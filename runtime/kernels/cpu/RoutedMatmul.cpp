@@ -11,8 +11,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "KernelState.h"
 #include "OneDnn.h"
+#include "Product.h"
 #include "Simd.h"
 #include "partita/experts.h"
 
@@ -135,15 +135,6 @@ void copyRow(const From *from, To *to, std::int64_t width) {
     forEachVector(width, [=](std::int64_t i, auto lanes) {
       store(to + i, load(from + i, lanes), lanes);
     });
-}
-
-/// Calls visit(y) with a pointer to the elements of `type`, f32 or bf16.
-template <typename Visit>
-void withResult(DType type, void *y, const Visit &visit) {
-  if (type == DType::bf16)
-    visit(static_cast<bfloat16 *>(y));
-  else
-    visit(static_cast<float *>(y));
 }
 
 } // namespace

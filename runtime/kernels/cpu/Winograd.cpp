@@ -122,7 +122,8 @@ struct Images {
 };
 
 /// The nine weights of kLanes filters that lie `apart`, a vector per tap.
-void loadFilters(const float *w, std::int64_t apart, Vector (&taps)[9]) {
+template <typename Element>
+void loadFilters(const Element *w, std::int64_t apart, Vector (&taps)[9]) {
   for (std::int64_t first = 0; first < 8; first += kLanes) {
     std::int64_t count = std::min<std::int64_t>(kLanes, 9);
     Vector lanes[kLanes];
@@ -133,17 +134,18 @@ void loadFilters(const float *w, std::int64_t apart, Vector (&taps)[9]) {
     std::copy_n(lanes, count, taps + first);
   }
   for (std::int64_t i = 0; kLanes < 9 && i < kLanes; ++i)
-    taps[8][i] = w[i * apart + 8];
+    taps[8][i] = float(w[i * apart + 8]);
 }
 
 /// Does the same for fewer filters, and leaves the other lanes as they are.
-void loadFilters(const float *w, std::int64_t apart, Vector (&taps)[9],
+template <typename Element>
+void loadFilters(const Element *w, std::int64_t apart, Vector (&taps)[9],
                  std::int64_t count) {
   if (count >= kLanes)
     return loadFilters(w, apart, taps);
   for (std::int64_t i = 0; i < count; ++i)
     for (int tap = 0; tap < 9; ++tap)
-      taps[tap][i] = w[i * apart + tap];
+      taps[tap][i] = float(w[i * apart + tap]);
 }
 
 /// The way back, for so many neighbouring `filters`.
@@ -164,7 +166,7 @@ void storeFilters(float *w, const Vector (&taps)[9], std::int64_t filters) {
 /// gradient, dx.
 class Tiled : public Product {
 protected:
-  Tiled(const ConvSizes &sizes, bool isMirrored)
+  Tiled(const ConvSizes &sizes, bool isMirrored, ProductTypes types)
       : from{sizes.in[0],      sizes.in[1],     sizes.inChannels / sizes.groups,
              sizes.inChannels, sizes.padLow[0], sizes.padLow[1]},
         to{sizes.out()[0],
@@ -173,7 +175,8 @@ protected:
            sizes.outChannels,
            0,
            0},
-        groups(sizes.groups), zeros(std::max(from.channels, to.channels)) {
+        groups(sizes.groups), zeros(std::max(from.channels, to.channels)),
+        types(types) {
     if (isMirrored) {
       std::swap(from, to);
       from.top = 2 - std::exchange(to.top, 0);
@@ -202,23 +205,27 @@ protected:
 
   /// Transforms a tile into a row of the matrices.
   template <int kSize, void (&kLine)(const Vector (&)[kSize], Vector (&)[6])>
-  void transform(const Images &images, const float *data, std::int64_t tile,
+  void transform(const Images &images, const void *data, std::int64_t tile,
                  Matrices matrices, std::int64_t row) const {
-    const float *cells[kSize][kSize];
-    findCells(images, data, tile, zeros.data(), cells);
-    forEachVector(images.channels, [&](std::int64_t c, auto lanes) {
-      float *first = matrices.at(0, row, c);
-      transformTile<kSize, 6, kLine>(
-          [&](int i, int j) {
-            // For the next tile.
-            if (j >= kSize - 4)
-              __builtin_prefetch(cells[i][j] + c + 4 * images.pitch);
-            return load(cells[i][j] + c, lanes);
-          },
-          [&](int i, int j, Vector v) {
-            store(first + (i * 6 + j) * matrices.pointStride, v);
+    withElements(
+        types.factors, data, [&]<typename Element>(const Element *first) {
+          const Element *cells[kSize][kSize];
+          findCells(images, first, tile,
+                    reinterpret_cast<const Element *>(zeros.data()), cells);
+          forEachVector(images.channels, [&](std::int64_t c, auto lanes) {
+            float *points = matrices.at(0, row, c);
+            transformTile<kSize, 6, kLine>(
+                [&](int i, int j) {
+                  // For the next tile.
+                  if (j >= kSize - 4)
+                    __builtin_prefetch(cells[i][j] + c + 4 * images.pitch);
+                  return load(cells[i][j] + c, lanes);
+                },
+                [&](int i, int j, Vector v) {
+                  store(points + (i * 6 + j) * matrices.pointStride, v);
+                });
           });
-    });
+        });
     // What the workspace holds there might be denormal, which is slow.
     if (const std::int64_t last = tiledColumns(images.channels) - kLanes;
         last >= images.channels)
@@ -230,9 +237,16 @@ protected:
     return 9 * from.channels * to.channels;
   }
 
+  const void *factorAt(const void *first, std::int64_t index) const {
+    return static_cast<const std::byte *>(first) +
+           index * sizeOf(types.factors);
+  }
+
   Images from, to;
   std::int64_t groups, down, across, tiles;
   std::vector<float> zeros;
+  /// The transforms convert bf16 as they read and write it.
+  ProductTypes types;
 };
 
 /// The forward pass, and the input gradient with mirrored filters. The smaller
@@ -240,8 +254,8 @@ protected:
 /// pieces that stay in its cache.
 class TiledConv final : public Tiled {
 public:
-  TiledConv(const ConvSizes &sizes, bool isMirrored)
-      : Tiled(sizes, isMirrored), isMirrored(isMirrored),
+  TiledConv(const ConvSizes &sizes, bool isMirrored, ProductTypes types)
+      : Tiled(sizes, isMirrored, types), isMirrored(isMirrored),
         sharesFilters(tiles >= to.channels),
         chunk(!sharesFilters         ? tiles
               : from.channels >= 256 ? 48
@@ -250,10 +264,11 @@ public:
   void run(const void *x, const void *w, const float *bias,
            void *y) const override {
     for (std::int64_t group = 0; group < groups; ++group)
-      runGroup(static_cast<const float *>(x) + group * from.channels,
-               static_cast<const float *>(w) + group * weightsOfGroup(),
+      runGroup(factorAt(x, group * from.channels),
+               factorAt(w, group * weightsOfGroup()),
                bias ? bias + group * to.channels : nullptr,
-               static_cast<float *>(y) + group * to.channels);
+               static_cast<std::byte *>(y) +
+                   group * to.channels * sizeOf(types.result));
   }
   std::size_t bytes() const override {
     return (sharedFloats() + maxThreads() * ownFloats()) * sizeof(float);
@@ -276,11 +291,10 @@ private:
                           : Matrices::floats(kFilterRows, kPanel));
   }
 
-  void runGroup(const float *x, const float *w, const float *bias,
-                float *y) const;
+  void runGroup(const void *x, const void *w, const float *bias, void *y) const;
   /// The filters from `count` inputs to a panel of outputs; `in` and `out` are
   /// the first of these channels.
-  void transformFilters(const float *w, std::int64_t in, std::int64_t count,
+  void transformFilters(const void *w, std::int64_t in, std::int64_t count,
                         std::int64_t out, Matrices filters) const;
   /// Adds the terms of those inputs to `rows` rows of sums.
   void multiply(Matrices inputs, std::int64_t in, std::int64_t count,
@@ -288,7 +302,7 @@ private:
                 std::int64_t rows) const;
   /// A panel of outputs of `count` tiles from `tile` on.
   void finish(Matrices sums, std::int64_t tile, std::int64_t count,
-              std::int64_t channel, const float *bias, float *y) const;
+              std::int64_t channel, const float *bias, void *y) const;
 
   bool isMirrored, sharesFilters;
   /// Tiles at a time.
@@ -298,15 +312,15 @@ private:
 /// The filter gradient: the tiles are the terms of the sums.
 class TiledFilterGrad final : public Tiled {
 public:
-  explicit TiledFilterGrad(const ConvSizes &sizes)
-      : Tiled(sizes, /*isMirrored=*/false), chunks(piecesOf(tiles, 128)),
+  TiledFilterGrad(const ConvSizes &sizes, ProductTypes types)
+      : Tiled(sizes, /*isMirrored=*/false, types), chunks(piecesOf(tiles, 128)),
         chunk(piecesOf(tiles, chunks)), blocks(from.panels() * to.panels()) {}
 
   void run(const void *x, const void *dy, const float * /*bias*/,
            void *dw) const override {
     for (std::int64_t group = 0; group < groups; ++group)
-      runGroup(static_cast<const float *>(x) + group * from.channels,
-               static_cast<const float *>(dy) + group * to.channels,
+      runGroup(factorAt(x, group * from.channels),
+               factorAt(dy, group * to.channels),
                static_cast<float *>(dw) + group * weightsOfGroup());
   }
   std::size_t bytes() const override {
@@ -319,7 +333,7 @@ public:
   }
 
 private:
-  void runGroup(const float *x, const float *dy, float *dw) const;
+  void runGroup(const void *x, const void *dy, float *dw) const;
   /// The block of dw that begins at these channels.
   void finish(Matrices sums, std::int64_t out, std::int64_t in,
               float *dw) const;
@@ -329,7 +343,7 @@ private:
 
 } // namespace
 
-void TiledConv::transformFilters(const float *w, std::int64_t in,
+void TiledConv::transformFilters(const void *w, std::int64_t in,
                                  std::int64_t count, std::int64_t out,
                                  Matrices filters) const {
   std::int64_t apart = isMirrored ? 9 : from.channels * 9;
@@ -338,10 +352,12 @@ void TiledConv::transformFilters(const float *w, std::int64_t in,
     for (std::int64_t c = 0; c < tiledColumns(to.panelWidth(out));
          c += kLanes) {
       Vector taps[9] = {};
-      const float *filter = w + (out + c) * apart + (in + k) * next;
-      for (std::int64_t i = 0; i < kLanes; ++i)
-        __builtin_prefetch(filter + i * apart + 4 * next);
-      loadFilters(filter, apart, taps, to.channels - out - c);
+      withElements(types.factors, w, [&](const auto *all) {
+        const auto *filter = all + (out + c) * apart + (in + k) * next;
+        for (std::int64_t i = 0; i < kLanes; ++i)
+          __builtin_prefetch(filter + i * apart + 4 * next);
+        loadFilters(filter, apart, taps, to.channels - out - c);
+      });
       float *first = filters.at(0, k, c);
       transformTile<3, 6, ofFilter>(
           [&](int i, int j) {
@@ -368,29 +384,30 @@ void TiledConv::multiply(Matrices inputs, std::int64_t in, std::int64_t count,
 }
 
 void TiledConv::finish(Matrices sums, std::int64_t tile, std::int64_t count,
-                       std::int64_t channel, const float *bias,
-                       float *y) const {
-  float nowhere[kPanel];
-  for (std::int64_t t = 0; t < count; ++t) {
-    float *cells[4][4];
-    findCells(to, y + channel, tile + t, nowhere, cells);
-    forEachVector(to.panelWidth(channel), [&](std::int64_t c, auto lanes) {
-      const float *first = sums.at(0, t, c);
-      Vector shift = bias ? load(bias + channel + c, lanes) : Vector{};
-      transformTile<6, 4, toOutputs>(
-          [&](int i, int j) {
-            return load(first + (i * 6 + j) * sums.pointStride);
-          },
-          [&](int i, int j, Vector v) {
-            __builtin_prefetch(cells[i][j] + c + 4 * to.pitch, 1);
-            store(cells[i][j] + c, v + shift, lanes);
-          });
-    });
-  }
+                       std::int64_t channel, const float *bias, void *y) const {
+  withResult(types.result, y, [&]<typename Element>(Element *result) {
+    Element nowhere[kPanel];
+    for (std::int64_t t = 0; t < count; ++t) {
+      Element *cells[4][4];
+      findCells(to, result + channel, tile + t, nowhere, cells);
+      forEachVector(to.panelWidth(channel), [&](std::int64_t c, auto lanes) {
+        const float *first = sums.at(0, t, c);
+        Vector shift = bias ? load(bias + channel + c, lanes) : Vector{};
+        transformTile<6, 4, toOutputs>(
+            [&](int i, int j) {
+              return load(first + (i * 6 + j) * sums.pointStride);
+            },
+            [&](int i, int j, Vector v) {
+              __builtin_prefetch(cells[i][j] + c + 4 * to.pitch, 1);
+              store(cells[i][j] + c, v + shift, lanes);
+            });
+      });
+    }
+  });
 }
 
-void TiledConv::runGroup(const float *x, const float *w, const float *bias,
-                         float *y) const {
+void TiledConv::runGroup(const void *x, const void *w, const float *bias,
+                         void *y) const {
   auto *shared = static_cast<float *>(kernels::workspace(bytes()));
   auto sumsOf = [&](int thread) {
     return Matrices(shared + sharedFloats() + thread * ownFloats(), chunk,
@@ -465,8 +482,7 @@ void TiledFilterGrad::finish(Matrices sums, std::int64_t out, std::int64_t in,
     });
 }
 
-void TiledFilterGrad::runGroup(const float *x, const float *dy,
-                               float *dw) const {
+void TiledFilterGrad::runGroup(const void *x, const void *dy, float *dw) const {
   Matrices inputs(static_cast<float *>(kernels::workspace(bytes())), chunk,
                   from.channels);
   Matrices outputs(inputs.data + Matrices::floats(chunk, from.channels), chunk,
@@ -506,7 +522,8 @@ void TiledFilterGrad::runGroup(const float *x, const float *dy,
   }
 }
 
-ProductPtr kernels::prepareWinograd(const ConvSizes &sizes, ConvPass pass) {
+ProductPtr kernels::prepareWinograd(const ConvSizes &sizes, ConvPass pass,
+                                    ProductTypes types) {
   const Dims ones = {1, 1};
   const std::int64_t inputs = sizes.inChannels / sizes.groups,
                      outputs = sizes.outChannels / sizes.groups;
@@ -524,6 +541,6 @@ ProductPtr kernels::prepareWinograd(const ConvSizes &sizes, ConvPass pass) {
   if (sizes.batch * tiles < 16 || elementsOf(out) < 8 * tiles)
     return nullptr;
   if (pass == ConvPass::filterGrad)
-    return std::make_unique<TiledFilterGrad>(sizes);
-  return std::make_unique<TiledConv>(sizes, pass == ConvPass::inputGrad);
+    return std::make_unique<TiledFilterGrad>(sizes, types);
+  return std::make_unique<TiledConv>(sizes, pass == ConvPass::inputGrad, types);
 }

@@ -5,6 +5,8 @@
 #
 #===----------------------------------------------------------------------===#
 
+find_package(dnnl CONFIG REQUIRED)
+
 partita_add_unit_test(PartitaKernelTests
   AlignmentTest.cpp
   AttentionTest.cpp
@@ -19,6 +21,8 @@ partita_add_unit_test(PartitaKernelTests
   LinearAttentionTest.cpp
   MovementTest.cpp
   NormalizeTest.cpp
+  OneDnnTest.cpp
+  PackedWeightsTest.cpp
   PoolTest.cpp
   RecurrentTest.cpp
   RemapTest.cpp
@@ -27,7 +31,7 @@ partita_add_unit_test(PartitaKernelTests
   ThreadsTest.cpp
   VectorMathTest.cpp
   RUNTIME
-  LINK PartitaKernelsCpu)
+  LINK PartitaKernelsCpu DNNL::dnnl)
 
 # As the kernels themselves, see runtime/CMakeLists.txt.
 if(TARGET PartitaKernelTests AND NOT PARTITA_SANITIZE STREQUAL "thread")
