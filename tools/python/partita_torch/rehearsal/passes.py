@@ -2,9 +2,10 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Remembers the rehearsals that have passed."""
 
-import os
+import functools
 import types
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import torch
@@ -27,11 +28,15 @@ def digest_of_code(root: torch.nn.Module) -> str:
     return digest_of(x for f in Snapshot({"": root}).code for x in _parts_of(f))
 
 
+@functools.cache
+def _digest_of_file(path: str) -> str:
+    return digest_of([Path(path).read_bytes()])
+
+
 class Pass(CacheNote):
     """An empty note stands for a rehearsal that has passed."""
 
     def __init__(self, cache: Any, *digests: str) -> None:
-        compiler = os.stat(driver.find_partita())
-        versions = compiler.st_size, compiler.st_mtime_ns, torch.__version__
-        name = digest_of([repr(versions), *digests])
+        compiler = _digest_of_file(str(driver.find_partita()))
+        name = digest_of([compiler, torch.__version__, *digests])
         super().__init__(cache, ".rehearsals", name)
