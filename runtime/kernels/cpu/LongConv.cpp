@@ -163,10 +163,12 @@ void LongConv::run(const void *first, const void *second, const float *bias,
 
 ProductPtr kernels::prepareLongConv(const ConvSizes &sizes, ConvPass pass) {
   // Threads take whole groups, and vectors the channels of one.
-  constexpr std::int64_t kFewestTaps = 16, kFewestGroups = 4;
+  constexpr std::int64_t kFewestTaps = 16, kFewestGroups = 4,
+                         kFewestChannels = 8;
   if (kLanes < 8 || sizes.strides != Dims{1} || sizes.dilations != Dims{1} ||
       sizes.kernel[0] < kFewestTaps || sizes.groups < kFewestGroups ||
-      std::min(sizes.inChannels, sizes.outChannels) < 2 * kLanes * sizes.groups)
+      std::min(sizes.inChannels, sizes.outChannels) <
+          kFewestChannels * sizes.groups)
     return nullptr;
   return std::make_unique<LongConv>(sizes, pass);
 }

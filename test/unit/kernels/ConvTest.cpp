@@ -350,6 +350,8 @@ TEST_F(Conv, long_filters_in_groups) {
   // The signal is shorter than a filter, or is cropped and padded beyond one.
   check(convSizes({3, 128, 5}, {128, 32, 19}, {}, {}, {9, 9}, 4));
   check(convSizes({1, 128, 30}, {128, 32, 17}, {}, {}, {-2, 20}, 4));
+  // The channels of a group fill only a part of a vector.
+  check(convSizes({2, 4 * 9, 21}, {4 * 8, 9, 16}, {}, {}, {8, 8}, 4));
 }
 
 TEST_F(Conv, depthwise_with_wide_filters) {
