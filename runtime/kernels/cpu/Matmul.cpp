@@ -112,10 +112,9 @@ std::optional<OneDnnSequence> MatmulState::sequenceOf(DType factors,
                                                       bool packs) const {
   auto desc = [&](std::int64_t rows, std::int64_t columns, bool transposed,
                   std::int64_t stride, DType type) {
-    if (!packs)
-      return operandDesc(sizes.batch, rows, columns, transposed, stride, type);
-    return stridedDesc({rows, columns},
-                       transposed ? Dims{1, rows} : Dims{columns, 1}, type);
+    return packs ? matrixDesc(rows, columns, transposed, type)
+                 : operandDesc(sizes.batch, rows, columns, transposed, stride,
+                               type);
   };
   auto a = desc(sizes.m, sizes.k, sizes.transA, sizes.strideA, factors);
   auto b = desc(sizes.k, sizes.n, sizes.transB, sizes.strideB, factors);

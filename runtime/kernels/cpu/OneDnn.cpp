@@ -195,38 +195,48 @@ void kernels::gemm(const MatmulSizes &sizes, const float *a, const float *b,
       "cannot run oneDNN's sgemm");
 }
 
+memory::desc kernels::matrixDesc(std::int64_t rows, std::int64_t columns,
+                                 bool isTransposed, DType type) {
+  return stridedDesc({rows, columns},
+                     isTransposed ? Dims{1, rows} : Dims{columns, 1}, type);
+}
+
 /// oneDNN has no gemm for bf16 in its interface, but a matmul that learns its
-/// sizes when it runs calls one.
-static dnnl::matmul matmulOfAnySize(bool accumulates) {
-  const Dims open = {DNNL_RUNTIME_DIM_VAL, DNNL_RUNTIME_DIM_VAL};
-  const memory::desc factor = stridedDesc(open, open, DType::bf16);
+/// sizes when it runs calls one, provided that it knows the transposes.
+static dnnl::matmul::primitive_desc describeGemm(const MatmulSizes &form) {
+  auto open = [](bool isTransposed, DType type) {
+    return matrixDesc(DNNL_RUNTIME_DIM_VAL, DNNL_RUNTIME_DIM_VAL, isTransposed,
+                      type);
+  };
   dnnl::post_ops sum;
-  if (accumulates)
+  if (form.accumulate)
     sum.append_sum();
   dnnl::primitive_attr attributes;
   attributes.set_post_ops(sum);
-  return {describe<dnnl::matmul>(attributes, nullptr, factor, factor,
-                                 stridedDesc(open, {DNNL_RUNTIME_DIM_VAL, 1}))};
+  return describe<dnnl::matmul>(
+      attributes, nullptr, open(form.transA, DType::bf16),
+      open(form.transB, DType::bf16), open(false, DType::f32));
+}
+
+std::string kernels::bf16GemmImplementation(const MatmulSizes &sizes) {
+  return describeGemm(sizes).impl_info_str();
 }
 
 void kernels::gemm(const MatmulSizes &sizes, const bfloat16 *a,
                    const bfloat16 *b, float *y) {
-  thread_local const dnnl::matmul overwriting = matmulOfAnySize(false),
-                                  adding = matmulOfAnySize(true);
-  auto matrix = [](const void *data, std::int64_t rows, std::int64_t columns,
-                   bool isTransposed, DType type) {
-    const Dims strides = isTransposed ? Dims{1, rows} : Dims{columns, 1};
-    return memory(stridedDesc({rows, columns}, strides, type), oneDnnEngine(),
-                  const_cast<void *>(data));
+  thread_local dnnl::matmul forms[2][2][2];
+  dnnl::matmul &form = forms[sizes.transA][sizes.transB][sizes.accumulate];
+  if (!form)
+    form = dnnl::matmul(describeGemm(sizes));
+  auto at = [](const void *data, const memory::desc &desc) {
+    return memory(desc, oneDnnEngine(), const_cast<void *>(data));
   };
-  (sizes.accumulate ? adding : overwriting)
-      .execute(
-          oneDnnStream(),
-          {{DNNL_ARG_SRC,
-            matrix(a, sizes.m, sizes.k, sizes.transA, DType::bf16)},
-           {DNNL_ARG_WEIGHTS,
-            matrix(b, sizes.k, sizes.n, sizes.transB, DType::bf16)},
-           {DNNL_ARG_DST, matrix(y, sizes.m, sizes.n, false, DType::f32)}});
+  const std::int64_t m = sizes.m, n = sizes.n, k = sizes.k;
+  form.execute(
+      oneDnnStream(),
+      {{DNNL_ARG_SRC, at(a, matrixDesc(m, k, sizes.transA, DType::bf16))},
+       {DNNL_ARG_WEIGHTS, at(b, matrixDesc(k, n, sizes.transB, DType::bf16))},
+       {DNNL_ARG_DST, at(y, matrixDesc(m, n, false, DType::f32))}});
 }
 
 //===----------------------------------------------------------------------===//

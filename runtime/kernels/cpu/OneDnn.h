@@ -31,6 +31,9 @@ dnnl::memory::desc plainDesc(const Dims &shape, DType type = DType::f32);
 /// A tensor with the given strides in elements.
 dnnl::memory::desc stridedDesc(const Dims &shape, const Dims &strides,
                                DType type = DType::f32);
+/// A dense matrix, which may be stored as its transpose.
+dnnl::memory::desc matrixDesc(std::int64_t rows, std::int64_t columns,
+                              bool isTransposed, DType type);
 /// A tensor whose layout oneDNN chooses.
 dnnl::memory::desc anyDesc(const Dims &shape, DType type = DType::f32);
 
@@ -81,6 +84,8 @@ void gemm(const MatmulSizes &sizes, const float *a, const float *b, float *y);
 /// fast only if `oneDnnHasBf16()`.
 void gemm(const MatmulSizes &sizes, const bfloat16 *a, const bfloat16 *b,
           float *y);
+/// Returns oneDNN's name of the code behind that.
+std::string bf16GemmImplementation(const MatmulSizes &sizes);
 
 /// A fixed sequence of primitives over the caller's tensors and intermediate
 /// ones in the thread's workspace. Built once, then run any number of times

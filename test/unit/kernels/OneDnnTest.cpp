@@ -54,6 +54,8 @@ TEST_F(OneDnnBf16, gemm_of_any_size) {
           SCOPED_TRACE(toString({m, n, k, form}));
           MatmulSizes sizes{1, m, n, k, (form & 1) != 0, (form & 2) != 0};
           sizes.accumulate = (form & 4) != 0;
+          EXPECT_FALSE(
+              kernels::bf16GemmImplementation(sizes).starts_with("ref"));
           checkGemm(sizes);
         }
 }
