@@ -186,9 +186,14 @@ void NarrowConv::padRow(const float *x, float *padded) const {
     }
     return;
   }
-  for (std::int64_t i = 0; i < count; ++i) {
-    std::int64_t column = i + width.padLow;
-    padded[column % width.stride * phaseSize + column / width.stride] = x[i];
+  // A phase at a time, since a division for each element would cost more than
+  // the convolution of a picture's patches.
+  const std::int64_t stride = width.stride;
+  for (std::int64_t first = 0; first < std::min(stride, count); ++first) {
+    const std::int64_t column = first + width.padLow;
+    float *to = padded + column % stride * phaseSize + column / stride;
+    for (std::int64_t i = first; i < count; i += stride)
+      *to++ = x[i];
   }
 }
 
