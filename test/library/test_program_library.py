@@ -114,15 +114,22 @@ def test_predictions_follow_written_weights(h: Harness) -> None:
     model = nn.Linear(64, 64)
     export(model, {"x": x}, BATCH)
     h.compile("--optimizer adam")
-    with Program(build_library("train.src", h.target)) as program, torch.no_grad():
+    with (
+        Program(build_library("train.src", h.target)) as program,
+        torch.no_grad(),
+    ):
         for _ in range(2):
             model.reset_parameters()
             program.write(
-                x=x.numpy(), weight=model.weight.numpy(), bias=model.bias.numpy()
+                x=x.numpy(),
+                weight=model.weight.numpy(),
+                bias=model.bias.numpy(),
             )
             for _ in range(2):
                 program.call("predict")
-                np.testing.assert_allclose(program.read("y"), model(x), atol=1e-5)
+                np.testing.assert_allclose(
+                    program.read("y"), model(x), atol=1e-5
+                )
 
 
 @forms("cuda", full="cpu-plans cuda-plans")

@@ -382,6 +382,28 @@ def test_sixteen_bits(has_autocast):
     )
 
 
+class SelfAttention(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.q, self.k, self.v = (nn.Linear(16, 16) for _ in range(3))
+
+    def forward(self, x):
+        q, k, v = (each(x)[:, None] for each in (self.q, self.k, self.v))
+        return F.scaled_dot_product_attention(q, k, v)
+
+
+def test_the_rehearsal_allows_the_rounding_of_autocast():
+    """The gradient of the keys' bias is 0 in fp32, and rounding in bf16."""
+
+    def script(module):
+        with torch.autocast("cpu", torch.bfloat16):
+            y = module(torch.randn(2, 24, 16))
+        y.float().square().mean().backward()
+        return y.float()
+
+    assert follows(SelfAttention, script, 5e-2, rehearse=True) == 1
+
+
 @full
 def test_trainer_and_lightning_resume():
     import pytorch_lightning as lightning

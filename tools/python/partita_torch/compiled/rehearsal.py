@@ -5,6 +5,7 @@
 Both sides take the call's own operands, and write only to copies. They then
 pass the same fixed gradients backwards. Outputs, buffers and gradients must
 agree within the tolerances of `train`'s rehearsal, and PyTorch computes in fp32.
+In 16 bits, an error may also be a few times that of PyTorch's own autocast.
 
 A function draws other dropout masks than PyTorch. So if the graph draws random
 numbers, a copy with fixed ones and without dropout is compiled for the rehearsal.
@@ -26,7 +27,14 @@ from ..errors import RehearsalError, summary
 from ..rehearsal.budget import free_memory
 from ..rehearsal.eager import disturb, widened
 from ..rehearsal.fixed_draws import fixed_draws, pattern
-from ..rehearsal.outcome import Key, Outcome, SkippedError, norm, sizes_of
+from ..rehearsal.outcome import (
+    Key,
+    Outcome,
+    SkippedError,
+    distances,
+    norm,
+    sizes_of,
+)
 from ..rehearsal.passes import Pass, digest_of_code
 from ..rehearsal.procedure import rehearse, unexplained
 from .calls import Call
@@ -41,6 +49,9 @@ from .variant import Variant
 _MEMORY_FACTOR = 4
 # Rounding to 16 bits or TF32 is about this much coarser than to fp32.
 _COARSER = 1000
+# Two programs round in other places, so either may err by so many times more.
+_OF_AUTOCAST = 3
+_HALVES = {"bf16": torch.bfloat16, "fp16": torch.float16}
 
 
 class _Rehearsal:
@@ -71,10 +82,13 @@ class _Rehearsal:
         return contextlib.nullcontext()
 
     @contextlib.contextmanager
-    def _same_draws(self) -> Iterator[None]:
+    def _same_draws(self, keeps_types: bool = False) -> Iterator[None]:
         with (
             self._generators.repeated(),
-            fixed_draws(keeps_draws=not self._variant.graph.draws),
+            fixed_draws(
+                keeps_draws=not self._variant.graph.draws,
+                keeps_types=keeps_types,
+            ),
         ):
             yield
 
@@ -93,8 +107,14 @@ class _Rehearsal:
         state |= {self._names[i]: operands[i].detach() for i in self._changed}
         return Outcome(gradients=gradients, state=state)
 
-    def _eagerly(self, _rate: float = 0, noise: float = 0) -> Outcome:
-        """`noise` perturbs the operands, to measure the effect of rounding."""
+    def _eagerly(
+        self,
+        _rate: float = 0,
+        noise: float = 0,
+        half: torch.dtype | None = None,
+    ) -> Outcome:
+        """`noise` perturbs the operands, and `half` is a type for autocast. Both
+        measure the effect of rounding."""
         variant, call = self._variant, self._call
         is_coarse = (
             variant.graph.flags["precision"] != "fp32"
@@ -121,7 +141,12 @@ class _Rehearsal:
             with (
                 warnings.catch_warnings(action="ignore"),
                 torch.random.fork_rng(devices=[]),
-                self._same_draws(),
+                self._same_draws(keeps_types=half is not None),
+                torch.autocast(
+                    variant.graph.device.type, half, cache_enabled=False
+                )
+                if half
+                else contextlib.nullcontext(),
                 self._recording.eagerly(
                     call.module, call.forward, operands
                 ) as found,
@@ -193,6 +218,27 @@ class _Rehearsal:
             {k: x for k, x in gradients.items() if k in reached},
         )
 
+    def _beyond_autocast(
+        self, errors: dict[Key, float], right: Outcome, start: dict[str, Tensor]
+    ) -> dict[Key, float]:
+        """Returns the errors that PyTorch does not make in 16 bits too.
+
+        No change of the operands shows these. For example, the gradient of the
+        keys' bias in attention is a sum that cancels only before it is rounded.
+        """
+        half = _HALVES.get(str(self._variant.graph.flags["precision"]))
+        if not (errors and half):
+            return errors
+        try:
+            own = dict(distances(self._eagerly(half=half), right, start))
+        except SkippedError:
+            return errors
+        return {
+            key: error
+            for key, error in errors.items()
+            if not error <= _OF_AUTOCAST * own.get(key, 0) < math.inf
+        }
+
     def _require_memory(self) -> None:
         device, team = self._variant.graph.device, self._call.team
         needed = _MEMORY_FACTOR * (
@@ -244,7 +290,8 @@ class _Rehearsal:
             self._names[i]: self._operands[i].detach()
             for i in (*self._variant.trained, *self._changed)
         }
-        if errors := unexplained(found, right, start, self._eagerly):
+        errors = unexplained(found, right, start, self._eagerly)
+        if errors := self._beyond_autocast(errors, right, start):
             raise RehearsalError(self._describe(errors, sizes_of(right, start)))
         name = self._call.module._get_name()
         return f"{name}: outputs, buffers and gradients agree with PyTorch"

@@ -110,9 +110,12 @@ def _constant(kind: str, like: torch.Tensor) -> torch.Tensor:
 
 
 class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
-    def __init__(self, draw: Callable[[str, torch.Tensor], Any] | None) -> None:
+    def __init__(
+        self, draw: Callable[[str, torch.Tensor], Any] | None, keeps_types: bool
+    ) -> None:
         super().__init__()
         self._draw = draw
+        self._widened = () if keeps_types else (torch.float16, torch.bfloat16)
 
     def __torch_dispatch__(
         self,
@@ -123,7 +126,7 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
     ) -> Any:
         kwargs, kind = kwargs or {}, operator.overloadpacket
         # A program computes in fp32 whatever the module casts to.
-        if kwargs.get("dtype") in (torch.float16, torch.bfloat16):
+        if kwargs.get("dtype") in self._widened:
             kwargs = kwargs | {"dtype": torch.float32}
         draws = torch.Tag.nondeterministic_seeded in operator.tags
         if operator is aten.topk.default and args[0].dim():
@@ -157,17 +160,20 @@ class _FixedDraws(TorchDispatchMode):  # type: ignore[misc]
 
 @contextlib.contextmanager
 def fixed_draws(
-    are_constant: bool = False, keeps_draws: bool = False
+    are_constant: bool = False,
+    keeps_draws: bool = False,
+    keeps_types: bool = False,
 ) -> Iterator[None]:
     """Constant draws are alike for batches of different shapes too.
 
     With `keeps_draws`, only the types and the ties of top-k are a program's.
+    With `keeps_types`, casts to 16 bits do round.
     """
     if keeps_draws:
-        with _FixedDraws(None):
+        with _FixedDraws(None, keeps_types):
             yield
         return
     _tables()
-    draws = _FixedDraws(_constant if are_constant else pattern)
+    draws = _FixedDraws(_constant if are_constant else pattern, keeps_types)
     with drawing_with_torch(), _Respelling(), draws:
         yield
