@@ -5,7 +5,7 @@
 Both sides take the call's own operands, and write only to copies. They then
 pass the same fixed gradients backwards. Outputs, buffers and gradients must
 agree within the tolerances of `train`'s rehearsal, and PyTorch computes in fp32.
-In 16 bits, an error may also be a few times that of PyTorch's own autocast.
+In 16 bits, what PyTorch's own autocast changes counts as rounding too.
 
 A function draws other dropout masks than PyTorch. So if the graph draws random
 numbers, a copy with fixed ones and without dropout is compiled for the rehearsal.
@@ -36,7 +36,7 @@ from ..rehearsal.outcome import (
     sizes_of,
 )
 from ..rehearsal.passes import Pass, digest_of_code
-from ..rehearsal.procedure import rehearse, unexplained
+from ..rehearsal.procedure import ROUNDING_MARGIN, rehearse, unexplained
 from .calls import Call
 from .draws import GeneratorStates
 from .joint import Team
@@ -49,8 +49,6 @@ from .variant import Variant
 _MEMORY_FACTOR = 4
 # Rounding to 16 bits or TF32 is about this much coarser than to fp32.
 _COARSER = 1000
-# Two programs round in other places, so either may err by so many times more.
-_OF_AUTOCAST = 3
 _HALVES = {"bf16": torch.bfloat16, "fp16": torch.float16}
 
 
@@ -236,7 +234,7 @@ class _Rehearsal:
         return {
             key: error
             for key, error in errors.items()
-            if not error <= _OF_AUTOCAST * own.get(key, 0) < math.inf
+            if not error <= ROUNDING_MARGIN * own.get(key, 0) < math.inf
         }
 
     def _require_memory(self) -> None:

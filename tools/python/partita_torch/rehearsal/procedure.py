@@ -40,6 +40,7 @@ from .verdict import describe_differences
 # An error counts as rounding if PyTorch itself moves by a tenth as much, when its
 # weights change by one of these shares.
 _NOISES = 1e-6, -1e-6, 4e-6
+ROUNDING_MARGIN = 10
 
 
 def rehearse(
@@ -194,7 +195,10 @@ def unexplained(
             break
         twin = reference(right.rate, noise)
         for key, moved in distances(twin, right, start):
-            if errors.get(key, 0) <= allowed.get(key, 0) + 10 * moved:
+            if (
+                errors.get(key, 0)
+                <= allowed.get(key, 0) + ROUNDING_MARGIN * moved
+            ):
                 errors.pop(key, None)
         del twin
     return errors
