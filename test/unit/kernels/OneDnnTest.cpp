@@ -22,11 +22,10 @@ namespace {
 
 class OneDnnBf16 : public KernelTest {
 protected:
-  void SetUp() override {
+  static bool hasAvx512() {
     const auto wanted = static_cast<unsigned>(dnnl::cpu_isa::avx512_core);
-    if ((static_cast<unsigned>(dnnl::get_effective_cpu_isa()) & wanted) !=
-        wanted)
-      GTEST_SKIP() << "needs AVX-512";
+    return (static_cast<unsigned>(dnnl::get_effective_cpu_isa()) & wanted) ==
+           wanted;
   }
 
   static void checkGemm(const MatmulSizes &sizes) {
@@ -47,6 +46,11 @@ protected:
 };
 
 TEST_F(OneDnnBf16, gemm_of_any_size) {
+  if (!hasAvx512()) {
+    // There is no such gemm, so no kernel may call it.
+    EXPECT_FALSE(kernels::oneDnnHasBf16());
+    return;
+  }
   for (const std::int64_t m : {1, 37})
     for (const std::int64_t n : {1, 50})
       for (const std::int64_t k : {1, 2, 67})
@@ -60,15 +64,14 @@ TEST_F(OneDnnBf16, gemm_of_any_size) {
         }
 }
 
-TEST_F(OneDnnBf16, gradients_of_convolutions_stay_in_bf16) {
-  if (!kernels::oneDnnHasBf16())
-    GTEST_SKIP() << "needs AVX-512 BF16";
+TEST_F(OneDnnBf16, gradients_are_converted_only_without_its_instructions) {
   const ConvSizes sizes = channelsLast(
       convSizes({8, 128, 56, 56}, {128, 128, 3, 3}, {2, 2}, {}, {1, 1, 1, 1}));
   ::testing::internal::CaptureStderr();
   const HalfConvFilterGrad filters(device, sizes, DType::bf16);
   const HalfConvInputGrad inputs(device, sizes, DType::bf16, DType::f32);
-  EXPECT_EQ(::testing::internal::GetCapturedStderr(), "");
+  const std::string notes = ::testing::internal::GetCapturedStderr();
+  EXPECT_EQ(notes.empty(), kernels::oneDnnHasBf16()) << notes;
 }
 
 } // namespace
