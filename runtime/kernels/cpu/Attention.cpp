@@ -392,8 +392,9 @@ template <typename PassType> struct AttentionState final : Kernel::State {
   BiasSums biasSums() const {
     BiasSums sums(plan);
     std::size_t tiles = ThreadSpace::total(bytesPerThread);
-    sums.data = static_cast<float *>(kernels::workspace(tiles + sums.bytes())) +
-                tiles / sizeof(float);
+    auto *space =
+        static_cast<std::byte *>(kernels::workspace(tiles + sums.bytes()));
+    sums.data = reinterpret_cast<float *>(space + tiles);
     return sums;
   }
 
