@@ -197,9 +197,16 @@ std::vector<std::byte> ProgramRank::read(const ListedTensor &tensor) {
   if (tensor.kind == PARTITA_OUTPUT) {
     std::int64_t first = 0;
     for (const std::vector<std::byte> &part : predicted.at(&tensor.tensor)) {
-      whole.append_range(gatherParts(program, tensor.tensor,
-                                     countedOf(tensor.tensor, first), part,
-                                     *world));
+      // Each copy of a language model's logits takes a good part of the time.
+      std::vector<std::byte> batch =
+          world->size == 1
+              ? part
+              : gatherParts(program, tensor.tensor,
+                            countedOf(tensor.tensor, first), part, *world);
+      if (whole.empty())
+        whole = std::move(batch);
+      else
+        whole.append_range(batch);
       first += program.inputBatch();
     }
   } else if (isChanging(*tensor.variable)) {
