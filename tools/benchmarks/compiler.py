@@ -27,13 +27,14 @@ reports are the same.
 
 import argparse
 import os
-import re
 import statistics
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
+
+from measuring import processor
 
 ROOT = Path(__file__).resolve().parents[2]
 LLAMA_CASES = ("search", "found", "hand")
@@ -125,12 +126,6 @@ def write_job(folder: Path, sizes: str, ranks: int) -> list[str]:
 def hand_layout(ranks: int) -> list[str]:
     rows = min(ranks, 32) // RANKS_OF_ROW
     return [f"--layout=fsdp={rows},cp={RANKS_OF_ROW}", "--recompute=layers"]
-
-
-def processor() -> str:
-    cpus = Path("/proc/cpuinfo").read_text()
-    name = re.search(r"model name\s*: (.*)", cpus)
-    return name[1] if name else "an unnamed processor"
 
 
 def print_row(case: str, cells: list[str]) -> None:
