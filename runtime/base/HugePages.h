@@ -10,6 +10,8 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <memory>
+#include <new>
 #include <sys/mman.h>
 
 namespace partita {
@@ -24,6 +26,19 @@ inline void preferHugePages(void *data, std::size_t bytes) {
   if (bytes >= skipped + kPage)
     (void)madvise(static_cast<char *>(data) + skipped,
                   (bytes - skipped) / kPage * kPage, MADV_HUGEPAGE);
+}
+
+struct FreeAligned {
+  static constexpr std::align_val_t kCacheLine{64};
+  void operator()(void *data) const { ::operator delete(data, kCacheLine); }
+};
+using AlignedBytes = std::unique_ptr<void, FreeAligned>;
+
+/// Returns uninitialized memory for a kernel, aligned to a cache line.
+inline AlignedBytes allocateAligned(std::size_t bytes) {
+  AlignedBytes data(::operator new(bytes, FreeAligned::kCacheLine));
+  preferHugePages(data.get(), bytes);
+  return data;
 }
 
 } // namespace partita

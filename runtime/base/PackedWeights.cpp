@@ -7,16 +7,12 @@
 
 #include "base/PackedWeights.h"
 
-#include "base/HugePages.h"
 #include "base/Tile.h"
-
-#include <new>
 
 using namespace partita;
 
 namespace {
 
-constexpr std::align_val_t kCacheLine{64};
 constexpr std::int64_t kMostBytes = std::int64_t(512) << 20;
 
 thread_local PackedWeights *inUse = nullptr;
@@ -56,10 +52,6 @@ PackedWeights::Use::Use(PackedWeights &weights) { inUse = &weights; }
 
 PackedWeights::Use::~Use() { inUse = nullptr; }
 
-void PackedWeights::Copy::Free::operator()(void *data) const {
-  ::operator delete(data, kCacheLine);
-}
-
 bool PackedWeights::isWeight(const std::byte *address) const {
   const auto next = ends.upper_bound(address);
   return next != ends.begin() && address < std::prev(next)->second;
@@ -77,7 +69,6 @@ PackedWeights::Copy *PackedWeights::find(const void *kernel, const void *weight,
     return nullptr;
   inUse->budget -= size;
   Copy &copy = inUse->copies[key];
-  copy.data.reset(::operator new(size, kCacheLine));
-  preferHugePages(copy.data.get(), size);
+  copy.data = allocateAligned(size);
   return &copy;
 }

@@ -15,9 +15,10 @@
 #ifndef PARTITA_BASE_PACKEDWEIGHTS_H
 #define PARTITA_BASE_PACKEDWEIGHTS_H
 
+#include "base/HugePages.h"
+
 #include <cstddef>
 #include <map>
-#include <memory>
 #include <span>
 #include <vector>
 
@@ -47,11 +48,7 @@ public:
   };
 
   struct Copy {
-    struct Free {
-      void operator()(void *data) const;
-    };
-    /// It is aligned to a cache line.
-    std::unique_ptr<void, Free> data;
+    AlignedBytes data;
     /// The kernel sets this when it has packed the weight.
     bool isFilled = false;
   };

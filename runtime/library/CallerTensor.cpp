@@ -162,16 +162,25 @@ void CallerTensor::requireRoomFor(DType stored, const Dims &shape) const {
   isOnGpu();
 }
 
-void CallerTensor::fill(const ArrayView &array, void *stream) const {
+void CallerTensor::fill(DType stored,
+                        const std::function<void(std::span<std::byte>)> &write,
+                        void *stream) const {
   const std::int64_t count = elementsOf(dims);
-  if (!isOnGpu() || count == 0) {
-    array.read(0, count, type, data);
-    return;
+  std::vector<std::byte> staged(isOnGpu() ? count * sizeOf(type) : 0);
+  const std::span onHost(isOnGpu() ? staged.data() : data,
+                         count * sizeOf(type));
+  if (stored == type) {
+    write(onHost);
+  } else {
+    std::vector<std::byte> narrow(count * sizeOf(stored));
+    write(narrow);
+    ArrayView{stored, dims, narrow.data(), narrow.size()}.read(0, count, type,
+                                                               onHost.data());
   }
-  std::vector<std::byte> converted(count * sizeOf(type));
-  array.read(0, count, type, converted.data());
+  if (staged.empty())
+    return;
   const target::ThreadSettings settings({device.device_id});
-  target::copyNow(data, converted.data(), converted.size(), /*isUpload=*/true,
+  target::copyNow(data, staged.data(), staged.size(), /*isUpload=*/true,
                   stream);
 }
 

@@ -12,6 +12,8 @@
 #include "io/ArrayView.h"
 #include "partita/library.h"
 
+#include <span>
+
 namespace partita::library {
 
 /// Kernels read and write so many bytes at once.
@@ -38,7 +40,10 @@ public:
 
   /// Checks that `fill` can store such an array.
   void requireRoomFor(DType stored, const Dims &shape) const;
-  void fill(const ArrayView &array, void *stream) const;
+  /// Lets `write` make the elements, in the caller's memory if that suits.
+  void fill(DType stored,
+            const std::function<void(std::span<std::byte>)> &write,
+            void *stream) const;
 
   const std::string name;
   Dims dims;

@@ -185,13 +185,12 @@ PartitaStatus partita_read(Partita *handle, const char *name,
         const CallerTensor tensor(to, listed.inWords());
         tensor.requireRoomFor(listed.type, listed.shape);
         driver.rank<ProgramRank>(0).requireReadable(listed);
-        std::vector<std::vector<std::byte>> wholes(driver.size());
-        driver.together([&](std::size_t place) {
-          wholes[place] = driver.rank<ProgramRank>(place).read(listed);
-        });
-        tensor.fill(
-            {listed.type, listed.shape, wholes[0].data(), wholes[0].size()},
-            stream);
+        auto read = [&](std::span<std::byte> whole) {
+          driver.together([&](std::size_t place) {
+            driver.rank<ProgramRank>(place).read(listed, whole);
+          });
+        };
+        tensor.fill(listed.type, read, stream);
       });
 }
 
@@ -296,15 +295,15 @@ PartitaStatus partita_read_initial(Partita *handle, const char *name, int rank,
         }
         const CallerTensor tensor(to, listed.inWords());
         tensor.requireRoomFor(listed.type, tile.size);
-        std::vector<std::byte> bytes(tile.elements() * sizeOf(listed.type));
-        checkingCall([&] {
-          if (!handle->initial)
-            handle->initial.emplace(driver.source.open(model.program));
-          handle->initial->read(*listed.variable, tile, {0, tile.elements()},
-                                bytes.data());
-          handle->initial->evict();
-        });
-        tensor.fill({listed.type, tile.size, bytes.data(), bytes.size()},
-                    stream);
+        auto read = [&](std::span<std::byte> bytes) {
+          checkingCall([&] {
+            if (!handle->initial)
+              handle->initial.emplace(driver.source.open(model.program));
+            handle->initial->read(*listed.variable, tile, {0, tile.elements()},
+                                  bytes.data());
+            handle->initial->evict();
+          });
+        };
+        tensor.fill(listed.type, read, stream);
       });
 }

@@ -158,7 +158,10 @@ void ProgramRank::predict() {
   refresh();
   if (!packed)
     packed.emplace(program, *rank);
-  predicted.clear();
+  // New memory would cost a page fault for each 4 KiB of the results.
+  for (auto &[tensor, parts] : std::exchange(predicted, {}))
+    if (tensor->hostBuffer >= 0)
+      rank->hostBuffers[tensor->hostBuffer] = std::move(parts.front());
   for (std::int64_t first = 0; first < program.globalBatch;
        first += program.inputBatch()) {
     written->loadForPrediction(first);
@@ -189,38 +192,36 @@ void ProgramRank::requireReadable(const ListedTensor &tensor) const {
         " is kept in 4 bits and never changes; read it from the weights file");
 }
 
-std::vector<std::byte> ProgramRank::read(const ListedTensor &tensor) {
-  std::vector<std::byte> whole;
+void ProgramRank::readPrediction(const Tensor &tensor, std::byte *whole) {
+  std::int64_t first = 0;
+  for (const std::vector<std::byte> &part : predicted.at(&tensor)) {
+    const Range counted = countedOf(tensor, first);
+    if (hasSiblings || world->size == 1)
+      placePart(program, tensor, counted, index, part, whole);
+    else
+      std::ranges::copy(gatherParts(program, tensor, counted, part, *world),
+                        whole);
+    whole += counted.size() * sizeOf(tensor.type);
+    first += program.inputBatch();
+  }
+}
+
+void ProgramRank::read(const ListedTensor &tensor, std::span<std::byte> whole) {
+  std::byte *end = whole.data();
   auto append = [&](const void *data, std::size_t bytes) {
-    whole.append_range(std::span(static_cast<const std::byte *>(data), bytes));
+    end = std::copy_n(static_cast<const std::byte *>(data), bytes, end);
   };
-  if (tensor.kind == PARTITA_OUTPUT) {
-    std::int64_t first = 0;
-    for (const std::vector<std::byte> &part : predicted.at(&tensor.tensor)) {
-      // Each copy of a language model's logits takes a good part of the time.
-      std::vector<std::byte> batch =
-          world->size == 1
-              ? part
-              : gatherParts(program, tensor.tensor,
-                            countedOf(tensor.tensor, first), part, *world);
-      if (whole.empty())
-        whole = std::move(batch);
-      else
-        whole.append_range(batch);
-      first += program.inputBatch();
-    }
-  } else if (isChanging(*tensor.variable)) {
+  if (tensor.kind == PARTITA_OUTPUT)
+    readPrediction(tensor.tensor, whole.data());
+  else if (isChanging(*tensor.variable))
     snapshot->gather(tensor.tensor, *world, append);
-  } else {
-    gatherChunks(
-        program, tensor.tensor, *world, *rank,
-        [&](std::vector<std::byte> &chunk) { whole.append_range(chunk); });
-  }
-  if (!hasSiblings) {
-    whole.resize(elementsOf(tensor.shape) * sizeOf(tensor.type));
+  else
+    gatherChunks(program, tensor.tensor, *world, *rank,
+                 [&](std::vector<std::byte> &chunk) {
+                   append(chunk.data(), chunk.size());
+                 });
+  if (!hasSiblings)
     world->broadcast(whole.data(), whole.size(), /*root=*/0);
-  }
-  return whole;
 }
 
 } // namespace partita::library

@@ -34,8 +34,8 @@ public:
   /// All ranks call these together. The first two throw `BadValues` together.
   void step(float *loss);
   void predict();
-  /// Returns a whole tensor, on rank 0 or on each handle's only rank.
-  std::vector<std::byte> read(const ListedTensor &tensor);
+  /// Fills `whole`, which the ranks of one handle share.
+  void read(const ListedTensor &tensor, std::span<std::byte> whole);
 
 private:
   void load(const WeightSource &source) override;
@@ -44,6 +44,7 @@ private:
   /// Makes the 16-bit copies of the parameters, if they are out of date.
   void refresh();
   void readFigures();
+  void readPrediction(const Tensor &tensor, std::byte *whole);
   std::string findFault();
   /// Returns the elements of a prediction that count, in a batch that begins
   /// with the sample `first`.

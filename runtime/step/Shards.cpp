@@ -117,29 +117,36 @@ static std::vector<std::byte> keepOwnedPart(const Program &program,
   return tile;
 }
 
+void partita::placePart(const Program &program, const Tensor &tensor,
+                        Range chunk, int rank, std::span<const std::byte> part,
+                        std::byte *whole) {
+  if (part.empty())
+    return;
+  auto width = std::int64_t(sizeOf(tensor.type));
+  Range range = heldInChunk(program, tensor, chunk, rank);
+  forRuns(
+      tensor.dims, tileOf(program, tensor, rank),
+      [&](std::int64_t global, std::int64_t local, std::int64_t count) {
+        std::memcpy(whole + (global - chunk.begin) * width,
+                    &part[(local - range.begin) * width], count * width);
+      },
+      range.begin, range.end);
+}
+
 std::vector<std::byte> partita::gatherParts(const Program &program,
                                             const Tensor &tensor, Range chunk,
-                                            const std::vector<std::byte> &part,
+                                            std::vector<std::byte> part,
                                             World &world) {
+  const std::size_t bytes = chunk.size() * sizeOf(tensor.type);
+  if (world.size == 1 && part.size() == bytes)
+    return part;
   std::vector<std::vector<std::byte>> parts =
       world.gather(part.data(), part.size());
   if (world.rank != 0)
     return {};
-  auto width = std::int64_t(sizeOf(tensor.type));
-  std::vector<std::byte> whole(chunk.size() * width);
-  for (int rank = 0; rank < world.size; ++rank) {
-    if (parts[rank].empty())
-      continue;
-    Range range = heldInChunk(program, tensor, chunk, rank);
-    forRuns(
-        tensor.dims, tileOf(program, tensor, rank),
-        [&](std::int64_t global, std::int64_t local, std::int64_t count) {
-          std::memcpy(&whole[(global - chunk.begin) * width],
-                      &parts[rank][(local - range.begin) * width],
-                      count * width);
-        },
-        range.begin, range.end);
-  }
+  std::vector<std::byte> whole(bytes);
+  for (int rank = 0; rank < world.size; ++rank)
+    placePart(program, tensor, chunk, rank, parts[rank], whole.data());
   return whole;
 }
 

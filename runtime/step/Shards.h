@@ -13,6 +13,8 @@
 #include "step/Chunks.h"
 #include "step/StartValues.h"
 
+#include <span>
+
 namespace partita {
 
 /// Writes a range of a tile of a variable to the buffer.
@@ -35,11 +37,14 @@ std::vector<std::byte> copyOwnedPart(const Program &program,
                                      const Tensor &tensor, Range chunk,
                                      const Rank &rank);
 
+/// Copies such a part of any rank to its place in `whole`, which is the range.
+void placePart(const Program &program, const Tensor &tensor, Range chunk,
+               int rank, std::span<const std::byte> part, std::byte *whole);
+
 /// Returns that range on rank 0, and nothing on the others. All ranks call it
 /// with their parts.
 std::vector<std::byte> gatherParts(const Program &program, const Tensor &tensor,
-                                   Range chunk,
-                                   const std::vector<std::byte> &part,
+                                   Range chunk, std::vector<std::byte> part,
                                    World &world);
 
 /// Gives `take` each chunk of a tensor on rank 0. All ranks call this.

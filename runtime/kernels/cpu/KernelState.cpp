@@ -14,8 +14,6 @@
 
 #include "base/HugePages.h"
 
-#include <new>
-
 using namespace partita;
 
 Kernel::State::~State() = default;
@@ -27,30 +25,15 @@ Kernel::~Kernel() = default;
 
 std::size_t Kernel::workspaceBytes() const { return state->workspace; }
 
-namespace {
-constexpr std::align_val_t kCacheLine{64};
-
-/// Grows, never shrinks, and is freed with its thread.
-struct ThreadWorkspace {
-  void *data = nullptr;
-  std::size_t size = 0;
-
-  void resize(std::size_t bytes) {
-    ::operator delete(data, kCacheLine);
-    data = nullptr;
-    size = 0;
-    data = ::operator new(bytes, kCacheLine);
-    size = bytes;
-    preferHugePages(data, bytes);
-  }
-  ~ThreadWorkspace() { ::operator delete(data, kCacheLine); }
-};
-
-thread_local ThreadWorkspace threadWorkspace;
-} // namespace
-
 void *kernels::workspace(std::size_t bytes) {
-  if (threadWorkspace.size < bytes)
-    threadWorkspace.resize(bytes);
-  return threadWorkspace.data;
+  // It grows, never shrinks, and is freed with its thread.
+  thread_local AlignedBytes data;
+  thread_local std::size_t size = 0;
+  if (size < bytes) {
+    data.reset();
+    size = 0;
+    data = allocateAligned(bytes);
+    size = bytes;
+  }
+  return data.get();
 }

@@ -407,11 +407,11 @@ void Evaluation::predict(const std::string &target, bool oneFile) {
     }
   };
   auto write = [&] {
-    for (const Part &part : std::exchange(parts, {})) {
+    for (Part &part : std::exchange(parts, {})) {
       RankLog::Doing doing(run.log, Activity::ranks);
       std::vector<std::byte> whole =
           gatherParts(part.entry, part.entry.predictions[part.prediction],
-                      part.counted, part.bytes, run.world);
+                      part.counted, std::move(part.bytes), run.world);
       if (run.isFirst())
         writers[part.prediction]->append(whole.data(), whole.size());
     }

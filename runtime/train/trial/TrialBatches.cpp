@@ -200,9 +200,9 @@ void TrialBatches::forEach(const Samples &samples, bool predicts,
 Rows TrialBatches::gatherRows(const Tensor &tensor, std::int64_t counting) {
   const Program &entry = run.current();
   const Range counted{0, counting * sampleSizeOf(tensor)};
-  const std::vector<std::byte> part =
+  std::vector<std::byte> part =
       takePrediction(entry, tensor, counted, run.rank, /*keepsBuffer=*/true);
-  return asRows(gatherParts(entry, tensor, counted, part, run.world), tensor);
+  return asRows(gatherParts(entry, tensor, counted, std::move(part), run.world), tensor);
 }
 
 std::vector<double> TrialBatches::sumRows(const Tensor &tensor,
