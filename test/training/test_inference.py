@@ -68,8 +68,8 @@ def test_language_model(h):
         "--precision bf16",
     ):
         h.compile(f"--class-axis -1 {plan}")
-        (source,) = Path("train.src").glob("train.c*")
-        copies = source.read_text().count("rank.hostBuffers[0]")
+        schedule = Path("train.src/schedule.mlir").read_text()
+        copies = schedule.count('"copy_to_host"')
         assert copies > (0 if "model" in plan else 2), copies
         h.start("--epochs 0 --eval --top-k 5 --predict y.npy")
         expect_close(metric("eval_loss"), [loss.item()], "loss")

@@ -228,10 +228,12 @@ Value expandCorrect(Expansion &e, Value logits, Value labels, int64_t count) {
 
 Value expandLabelRank(Expansion &e, Value logits, Value labels) {
   Value one = e.scalar(logits, 1), zero = e.scalar(logits, 0);
-  Value chosen =
-      e.full<nn::SelectOp>({e.isLabel(logits, labels), logits, zero});
-  Value own = e.keepAxis(e.reduce(nn::ReduceKind::sum, chosen));
   Value label = e.keepAxis(e.asNumbers(labels, logits));
+  // CSE would merge `isLabel` with that of the loss, and the loops of both
+  // would then share a stored mask with an element for each logit.
+  Value isOther = e.compare(nn::Predicate::ne, e.classes(logits), label);
+  Value chosen = e.full<nn::SelectOp>({isOther, zero, logits});
+  Value own = e.keepAxis(e.reduce(nn::ReduceKind::sum, chosen));
   Value isBehind = e.full<nn::SelectOp>(
       {e.compare(nn::Predicate::gt, e.classes(logits), label),
        e.compare(nn::Predicate::le, logits, own),
