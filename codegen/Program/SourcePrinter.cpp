@@ -279,8 +279,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   target.printIncludes(os, shared.generated);
   os << "#include <cstdint>\n#include <memory>\n#include <vector>\n\n";
   target.printGlobals(os, shared.generated);
-  bool isUnoptimised = llvm::any_of(schedule.groups, isLong);
-  bool hidesHostCode = isUnoptimised && target.hasDevicePass();
+  bool hidesHostCode =
+      target.hasDevicePass() && llvm::any_of(schedule.groups, isLong);
   if (hidesHostCode)
     os << "// The device's pass does not see who calls the kernels.\n"
           "#ifdef __CUDA_ARCH__\n#pragma nv_diag_suppress 177\n#endif\n\n";
@@ -328,18 +328,15 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
           "#ifndef __CUDA_ARCH__\nnamespace {\n\n";
   constexpr StringLiteral kIfGcc =
       "#if defined(__GNUC__) && !defined(__clang__) && !defined(__NVCC__)\n";
-  if (isUnoptimised)
-    os << "// What follows only calls kernels; optimising it would take "
-          "minutes.\n"
-       << kIfGcc
-       << "#pragma GCC push_options\n#pragma GCC optimize(\"O0\")\n#endif\n\n";
+  os << "// What follows only calls kernels, and is slow to optimise.\n"
+     << kIfGcc
+     << "#pragma GCC push_options\n#pragma GCC optimize(\"O0\")\n#endif\n\n";
   printRule(os, "The program of a rank");
   os << ranks;
   printRule(os, "Tables for the runtime");
   os << tables << "\n} // namespace\n\n";
   printInterface(schedule, className, place, os);
-  if (isUnoptimised)
-    os << '\n' << kIfGcc << "#pragma GCC pop_options\n#endif\n";
+  os << '\n' << kIfGcc << "#pragma GCC pop_options\n#endif\n";
   if (hidesHostCode)
     os << "#endif\n";
   return success();
