@@ -233,7 +233,7 @@ install_pinned() (
     run_logged "$log" "$python" -m venv "$folder" ||
     return 1
   run_logged "$log" "$folder/bin/python3" -m pip install \
-    --no-compile --constraint "$pins" "$@"
+    --constraint "$pins" "$@"
 )
 
 install_python() {
