@@ -20,9 +20,9 @@ from torch.nn import functional
 from torch.utils.data import DataLoader, TensorDataset
 
 from .compiled.interface import compile
+from .halves import HALF_TYPES
 from .training.interface import train
 
-_TYPES = {"bf16": torch.bfloat16, "fp16": torch.float16}
 # This is that of the other trials in 16 bits.
 _TOLERANCE = 5e-2
 
@@ -60,11 +60,11 @@ def _compare(half: str) -> dict[str, float]:
 
     start, expected = _weights_of(module), loop(copy.deepcopy(module))
     compiled = compile(copy.deepcopy(module), strict=True, cache_dir="cache")
-    found = {"compile": loop(compiled, _TYPES[half])}
+    found = {"compile": loop(compiled, HALF_TYPES[half])}
     result = train(
         module,
         loader,
-        step=torch.autocast("cuda", _TYPES[half])(loss_of),
+        step=torch.autocast("cuda", HALF_TYPES[half])(loss_of),
         optimizer=_optimizer_of(module),
         epochs=1,
         ranks=1,

@@ -18,7 +18,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-_TYPES = {"fp32": None, "bf16": torch.bfloat16, "fp16": torch.float16}
+from .halves import HALF_TYPES
 
 
 class _Sizes(NamedTuple):
@@ -152,7 +152,8 @@ def _median_step(device: str, precision: str, *words: str) -> float:
     for _ in range(steps):
         begin = time.perf_counter()
         optimizer.zero_grad()
-        with torch.autocast(device, _TYPES[precision], precision != "fp32"):
+        half = HALF_TYPES.get(precision)
+        with torch.autocast(device, half, enabled=half is not None):
             loss = compute_loss()
         torch.autograd.backward(scaler.scale(loss))
         scaler.step(optimizer)

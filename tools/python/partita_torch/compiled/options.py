@@ -10,6 +10,7 @@ import torch
 
 from .. import driver, targets
 from ..errors import InputError
+from ..halves import HALF_NAMES
 from ..lines import Routine
 from .calls import Settings
 
@@ -58,7 +59,6 @@ _ADVICE = {
     "loss_scale": "the script has the loss; use a GradScaler, or train()",
     "seed": "PyTorch's generators seed the module; call torch.manual_seed",
 }
-_HALVES = {torch.bfloat16: "bf16", torch.float16: "fp16"}
 
 
 def _refusal(what: str, advice: str) -> InputError:
@@ -179,7 +179,7 @@ class Options:
         device = settings.device
         usable = {
             k: x
-            for k, x in _HALVES.items()
+            for k, x in HALF_NAMES.items()
             if device.type == "cuda" or x == "bf16"
         }
         # Of the two types, bf16 has the range for both.

@@ -24,6 +24,7 @@ import torch
 from torch import Tensor
 
 from ..errors import RehearsalError, summary
+from ..halves import HALF_TYPES
 from ..rehearsal.budget import free_memory
 from ..rehearsal.eager import disturb, widened
 from ..rehearsal.fixed_draws import fixed_draws, pattern
@@ -49,7 +50,6 @@ from .variant import Variant
 _MEMORY_FACTOR = 4
 # Rounding to 16 bits or TF32 is about this much coarser than to fp32.
 _COARSER = 1000
-_HALVES = {"bf16": torch.bfloat16, "fp16": torch.float16}
 
 
 class _Rehearsal:
@@ -224,7 +224,7 @@ class _Rehearsal:
         No change of the operands shows these. For example, the gradient of the
         keys' bias in attention is a sum that cancels only before it is rounded.
         """
-        half = _HALVES.get(str(self._variant.graph.flags["precision"]))
+        half = HALF_TYPES.get(str(self._variant.graph.flags["precision"]))
         if not (errors and half):
             return errors
         try:

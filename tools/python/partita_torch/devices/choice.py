@@ -13,12 +13,11 @@ import torch
 
 from .. import targets
 from ..errors import InputError
+from ..halves import HALF_NAMES, HALF_TYPES
 from ..options import TrainOptions
 from ..workers.user_code import is_ours
 from .mixed_precision import active_autocast
 from .settings import allows_tf32
-
-_NAMES = {torch.bfloat16: "bf16", torch.float16: "fp16"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -51,31 +50,31 @@ class Habits:
 
     def mixed_precision(self) -> tuple[str, str] | None:
         """Returns the type of the script's autocast, and where that is set."""
-        traced = {_NAMES[x] for x in self.traced if x in _NAMES}
+        traced = {HALF_NAMES[x] for x in self.traced if x in HALF_NAMES}
         if traced:
             # Of the two, bf16 has the range for both.
             return min(traced), "the step's autocast"
         return self._autocast_around_step()
 
     def _autocast_around_step(self) -> tuple[str, str] | None:
-        if self.autocast in _NAMES:
-            return _NAMES[self.autocast], "the autocast around the call"
+        if self.autocast in HALF_NAMES:
+            return HALF_NAMES[self.autocast], "the autocast around the call"
         # Accelerate's autocast may have come off with its wrappers.
         state = sys.modules.get("accelerate.state")
         shared = state.AcceleratorState._shared_state if state else {}
-        if (name := shared.get("_mixed_precision", "")) in _NAMES.values():
+        if (name := shared.get("_mixed_precision", "")) in HALF_TYPES:
             return name, "Accelerate's mixed precision"
         return None
 
     def has_fp32_outside_regions(self) -> bool:
         """True if only the step's own autocast regions could have 16 bits."""
-        return not (self.weights in _NAMES or self._autocast_around_step())
+        return not (self.weights in HALF_NAMES or self._autocast_around_step())
 
     def precision(self) -> tuple[str, str]:
         if mixed := self.mixed_precision():
             return mixed
-        if self.weights in _NAMES:
-            return _NAMES[self.weights], "the module's weights"
+        if self.weights in HALF_NAMES:
+            return HALF_NAMES[self.weights], "the module's weights"
         if self.has_tf32:
             return "tf32", "PyTorch's matmul precision"
         return "fp32", "the script"
