@@ -23,6 +23,31 @@ using namespace partita::dist;
 #include "dialects/Dist/IR/DistDialect.cpp.inc"
 #include "dialects/Dist/IR/DistEnums.cpp.inc"
 
+static FailureOr<APFloat> parseFigure(AsmParser &parser) {
+  double value = 0;
+  if (parser.parseFloat(value))
+    return failure();
+  return APFloat(value);
+}
+
+/// Without brackets, the commas of a list would be those of its `struct`.
+template <typename Element>
+static FailureOr<SmallVector<Element>> parseList(AsmParser &parser) {
+  SmallVector<Element> list;
+  if (parser.parseCommaSeparatedList(AsmParser::Delimiter::Square, [&] {
+        return parser.parseAttribute(list.emplace_back());
+      }))
+    return failure();
+  return list;
+}
+
+template <typename Element>
+static void printList(AsmPrinter &printer, ArrayRef<Element> list) {
+  printer << '[';
+  llvm::interleaveComma(list, printer);
+  printer << ']';
+}
+
 #define GET_ATTRDEF_CLASSES
 #include "dialects/Dist/IR/DistAttrs.cpp.inc"
 

@@ -438,6 +438,23 @@ def Dist_Sharing : I32EnumAttr<"Sharing", "who has a port of a link alone", [
   let cppNamespace = "::partita::dist";
 }
 
+class Dist_Figure<string unit, string default = ""> : APFloatParameter<unit> {
+  let parser = "parseFigure($_parser)";
+  let printer = "$_printer.printFloat($_self)";
+  let defaultValue =
+      !if(!empty(default), "", "::llvm::APFloat(" # default # ")");
+}
+class Dist_Count<string default> : DefaultValuedParameter<"int64_t", default>;
+def Dist_Text : DefaultValuedParameter<"::mlir::StringAttr",
+                                       "::mlir::StringAttr::get($_ctxt)">;
+def Dist_OptionalLink : OptionalParameter<"::partita::dist::LinkAttr"> {
+  let printer = "$_printer << $_self";
+}
+class Dist_List<string element> : OptionalArrayRefParameter<element> {
+  let parser = "parseList<" # element # ">($_parser)";
+  let printer = "printList($_printer, $_self)";
+}
+
 def Dist_DeviceGroupAttr : Dist_Attr<"DeviceGroup", "devices"> {
   let summary = "nodes of a machine that are alike";
   let description = [{
@@ -468,25 +485,30 @@ def Dist_DeviceGroupAttr : Dist_Attr<"DeviceGroup", "devices"> {
     neither; (C6) the sizes of a profile are whole, positive and increasing, and
     its times positive and finite; (C7) a group with a `host` has one node.
   }];
-  let parameters = (ins "::mlir::StringAttr":$kind, "int64_t":$nodes,
-                        "int64_t":$devices, APFloatParameter<"bytes">:$memory,
-                        APFloatParameter<"per second">:$flops,
-                        APFloatParameter<"per second">:$tf32Flops,
-                        APFloatParameter<"per second">:$halfFlops,
-                        APFloatParameter<"bytes per second">:$bandwidth,
-                        APFloatParameter<"per hour">:$price,
-                        APFloatParameter<"per hour">:$nodePrice,
-                        "int64_t":$cores, "int64_t":$threads,
-                        "int64_t":$containers,
-                        "::mlir::StringAttr":$source,
-                        "::mlir::StringAttr":$calibration,
-                        "::mlir::DenseF64ArrayAttr":$profile,
-                        "::mlir::StringAttr":$profileModel,
-                        "::mlir::StringAttr":$site,
-                        APFloatParameter<"bytes">:$hostMemory,
-                        APFloatParameter<"bytes per second">:$hostLink,
-                        APFloatParameter<"bytes per second">:$hostBandwidth,
-                        "::mlir::StringAttr":$host);
+  let parameters = (ins
+    "::mlir::StringAttr":$kind, Dist_Count<"1">:$nodes,
+    Dist_Count<"1">:$devices, Dist_Figure<"bytes">:$memory,
+    Dist_Figure<"per second">:$flops,
+    Dist_Figure<"per second", "0.0">:$tf32_flops,
+    Dist_Figure<"per second", "0.0">:$half_flops,
+    Dist_Figure<"bytes per second">:$bandwidth,
+    Dist_Figure<"per hour", "0.0">:$price,
+    Dist_Figure<"per hour", "0.0">:$node_price,
+    Dist_Count<"0">:$cores, Dist_Count<"0">:$threads,
+    Dist_Count<"1">:$containers, Dist_Text:$source, Dist_Text:$calibration,
+    DefaultValuedParameter<"::mlir::DenseF64ArrayAttr",
+        "::mlir::DenseF64ArrayAttr::get($_ctxt, {})">:$profile,
+    Dist_Text:$profile_model, Dist_Text:$site,
+    Dist_Figure<"bytes", "0.0">:$host_memory,
+    Dist_Figure<"bytes per second", "0.0">:$host_link,
+    Dist_Figure<"bytes per second", "0.0">:$host_bandwidth, Dist_Text:$host);
+  let hasCustomAssemblyFormat = 0;
+  let assemblyFormat = [{
+    `<` $kind `,` struct($nodes, $devices, $memory, $flops, $bandwidth,
+        $tf32_flops, $half_flops, $price, $node_price, $cores, $threads,
+        $containers, $source, $calibration, $profile, $profile_model, $site,
+        $host, $host_memory, $host_link, $host_bandwidth) `>`
+  }];
 }
 
 def Dist_LinkAttr : Dist_Attr<"Link", "link"> {
@@ -508,15 +530,19 @@ def Dist_LinkAttr : Dist_Attr<"Link", "link"> {
     negative; (C3) the oversubscription is finite and at least 1; (C4) the burst
     is finite and not negative.
   }];
-  let parameters = (ins "::mlir::StringAttr":$name,
-                        APFloatParameter<"bytes per second">:$bandwidth,
-                        APFloatParameter<"seconds">:$latency,
-                        "::partita::dist::Sharing":$sharing,
-                        APFloatParameter<"ratio">:$oversubscription,
-                        APFloatParameter<"bytes">:$burst,
-                        "::mlir::StringAttr":$source,
-                        "::mlir::StringAttr":$calibration,
-                        "::mlir::StringAttr":$from, "::mlir::StringAttr":$to);
+  let parameters = (ins
+    "::mlir::StringAttr":$name, Dist_Figure<"bytes per second">:$bandwidth,
+    Dist_Figure<"seconds">:$latency,
+    DefaultValuedParameter<"::partita::dist::Sharing",
+                           "::partita::dist::Sharing::device">:$sharing,
+    Dist_Figure<"ratio", "1.0">:$oversubscription,
+    Dist_Figure<"bytes", "0.0">:$burst, Dist_Text:$source,
+    Dist_Text:$calibration, Dist_Text:$from, Dist_Text:$to);
+  let hasCustomAssemblyFormat = 0;
+  let assemblyFormat = [{
+    `<` $name `,` struct($bandwidth, $latency, $sharing, $oversubscription,
+        $burst, $source, $calibration, $from, $to) `>`
+  }];
 }
 
 def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
@@ -542,12 +568,14 @@ def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
     a `host` follow each other, and agree in `site`, `node_price`, `host_memory`
     and `host_bandwidth`.
   }];
-  let parameters = (ins "::mlir::StringAttr":$name,
-                        ArrayRefParameter<"::partita::dist::DeviceGroupAttr">
-                            :$groups,
-                        OptionalParameter<"::partita::dist::LinkAttr">:$inside,
-                        OptionalParameter<"::partita::dist::LinkAttr">:$between,
-                        ArrayRefParameter<"::partita::dist::LinkAttr">:$pairs);
+  let parameters = (ins
+    "::mlir::StringAttr":$name,
+    Dist_List<"::partita::dist::DeviceGroupAttr">:$groups,
+    Dist_OptionalLink:$inside, Dist_OptionalLink:$between,
+    Dist_List<"::partita::dist::LinkAttr">:$pairs);
+  let hasCustomAssemblyFormat = 0;
+  let assemblyFormat =
+      "`<` $name `,` struct($groups, $inside, $between, $pairs) `>`";
 }
 
 #endif // PARTITA_DIALECTS_DIST_IR_DISTDIALECT_TD

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Text form and verification of #dist.machine and its parts.
+// Verification of #dist.machine and its parts.
 //
 //===----------------------------------------------------------------------===//
 
@@ -13,10 +13,7 @@
 #include "dialects/Dist/IR/Offload.h"
 #include "mlir/IR/BuiltinAttributes.h"
 #include "mlir/IR/BuiltinOps.h"
-#include "mlir/IR/DialectImplementation.h"
-#include "mlir/IR/OpImplementation.h"
 #include "llvm/ADT/STLExtras.h"
-#include "llvm/ADT/StringSet.h"
 #include <cmath>
 
 using namespace mlir;
@@ -28,80 +25,6 @@ using Verifier = function_ref<InFlightDiagnostic()>;
 
 /// Of nodes and of their devices, so that products stay integers.
 constexpr int64_t kMost = 1 << 20;
-
-/// A field of the text form, and where its value goes.
-struct Field {
-  StringRef name;
-  double *number = nullptr;
-  int64_t *count = nullptr;
-  std::string *text = nullptr;
-  bool isRequired = false;
-};
-
-/// (`,` name `=` value)* `>`, in any order. `custom` takes names that are no
-/// field: null where it does not know one either.
-ParseResult parseFields(
-    AsmParser &parser, StringRef what, ArrayRef<Field> fields,
-    function_ref<OptionalParseResult(StringRef)> custom = [](StringRef) {
-      return std::nullopt;
-    }) {
-  llvm::StringSet<> seen;
-  while (succeeded(parser.parseOptionalComma())) {
-    SMLoc where = parser.getCurrentLocation();
-    StringRef name;
-    if (parser.parseKeyword(&name))
-      return failure();
-    if (!seen.insert(name).second)
-      return parser.emitError(where) << what << " has '" << name << "' twice";
-    if (parser.parseEqual())
-      return failure();
-    const Field *field = llvm::find_if(
-        fields, [&](const Field &field) { return field.name == name; });
-    if (field == fields.end()) {
-      OptionalParseResult taken = custom(name);
-      if (!taken.has_value()) {
-        InFlightDiagnostic error = parser.emitError(where)
-                                   << what << " has no '" << name
-                                   << "', expected one of ";
-        llvm::interleaveComma(fields, error,
-                              [&](const Field &field) { error << field.name; });
-        return error;
-      }
-      if (failed(*taken))
-        return failure();
-      continue;
-    }
-    if (field->number  ? parser.parseFloat(*field->number)
-        : field->count ? parser.parseInteger(*field->count)
-                       : parser.parseString(field->text))
-      return failure();
-  }
-  for (const Field &field : fields)
-    if (field.isRequired && !seen.contains(field.name))
-      return parser.emitError(parser.getCurrentLocation())
-             << what << " has no '" << field.name << "'";
-  return parser.parseGreater();
-}
-
-auto errorAt(AsmParser &parser, SMLoc where) {
-  return [&parser, where] { return parser.emitError(where); };
-}
-
-StringAttr textAttr(AsmParser &parser, const std::string &text) {
-  return StringAttr::get(parser.getContext(), text);
-}
-
-void printNumber(AsmPrinter &printer, StringRef name, const APFloat &value) {
-  printer << ", " << name << " = ";
-  printer.printFloat(value);
-}
-
-void printText(AsmPrinter &printer, StringRef name, StringAttr text) {
-  if (text.getValue().empty())
-    return;
-  printer << ", " << name << " = ";
-  printer.printString(text.getValue());
-}
 
 bool isPositive(const APFloat &value) {
   return value.isFinite() && !value.isNegative() && !value.isZero();
@@ -121,90 +44,6 @@ LogicalResult verifyPositive(Verifier emitError, StringRef what, StringRef name,
 //===----------------------------------------------------------------------===//
 // #dist.devices
 //===----------------------------------------------------------------------===//
-
-Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
-  SMLoc where = parser.getCurrentLocation();
-  std::string kind, source, calibration, profileModel, site, host;
-  int64_t nodes = 1, devices = 1, cores = 0, threads = 0, containers = 1;
-  double memory = 0, flops = 0, bandwidth = 0, price = 0, nodePrice = 0;
-  double tf32Flops = 0, halfFlops = 0;
-  double hostMemory = 0, hostLink = 0, hostBandwidth = 0;
-  const Field fields[] = {
-      {"nodes", nullptr, &nodes},
-      {"devices", nullptr, &devices},
-      {"memory", &memory, nullptr, nullptr, /*isRequired=*/true},
-      {"flops", &flops, nullptr, nullptr, /*isRequired=*/true},
-      {"bandwidth", &bandwidth, nullptr, nullptr, /*isRequired=*/true},
-      {"tf32_flops", &tf32Flops},
-      {"half_flops", &halfFlops},
-      {"price", &price},
-      {"node_price", &nodePrice},
-      {"cores", nullptr, &cores},
-      {"threads", nullptr, &threads},
-      {"containers", nullptr, &containers},
-      {"source", nullptr, nullptr, &source},
-      {"calibration", nullptr, nullptr, &calibration},
-      {"profile_model", nullptr, nullptr, &profileModel},
-      {"site", nullptr, nullptr, &site},
-      {"host", nullptr, nullptr, &host},
-      {"host_memory", &hostMemory},
-      {"host_link", &hostLink},
-      {"host_bandwidth", &hostBandwidth}};
-  auto profile = DenseF64ArrayAttr::get(parser.getContext(), {});
-  auto parseProfile = [&](StringRef field) -> OptionalParseResult {
-    if (field != "profile")
-      return std::nullopt;
-    return parser.parseAttribute(profile);
-  };
-  if (parser.parseLess() || parser.parseString(&kind) ||
-      parseFields(parser, "a group of devices", fields, parseProfile))
-    return {};
-  return DeviceGroupAttr::getChecked(
-      errorAt(parser, where), parser.getContext(), textAttr(parser, kind),
-      nodes, devices, APFloat(memory), APFloat(flops), APFloat(tf32Flops),
-      APFloat(halfFlops), APFloat(bandwidth), APFloat(price),
-      APFloat(nodePrice), cores, threads, containers, textAttr(parser, source),
-      textAttr(parser, calibration), profile, textAttr(parser, profileModel),
-      textAttr(parser, site), APFloat(hostMemory), APFloat(hostLink),
-      APFloat(hostBandwidth), textAttr(parser, host));
-}
-
-void DeviceGroupAttr::print(AsmPrinter &printer) const {
-  printer << '<';
-  printer.printString(getKind().getValue());
-  printer << ", nodes = " << getNodes() << ", devices = " << getDevices();
-  printNumber(printer, "memory", getMemory());
-  printNumber(printer, "flops", getFlops());
-  printNumber(printer, "bandwidth", getBandwidth());
-  if (!getTf32Flops().isZero())
-    printNumber(printer, "tf32_flops", getTf32Flops());
-  if (!getHalfFlops().isZero())
-    printNumber(printer, "half_flops", getHalfFlops());
-  if (!getPrice().isZero())
-    printNumber(printer, "price", getPrice());
-  if (!getNodePrice().isZero())
-    printNumber(printer, "node_price", getNodePrice());
-  if (getCores() > 0)
-    printer << ", cores = " << getCores();
-  if (getThreads() > 0)
-    printer << ", threads = " << getThreads();
-  if (getContainers() != 1)
-    printer << ", containers = " << getContainers();
-  printText(printer, "source", getSource());
-  printText(printer, "calibration", getCalibration());
-  if (!getProfile().empty())
-    printer << ", profile = " << Attribute(getProfile());
-  printText(printer, "profile_model", getProfileModel());
-  printText(printer, "site", getSite());
-  printText(printer, "host", getHost());
-  for (const auto &[name, figure] :
-       {std::pair("host_memory", getHostMemory()),
-        std::pair("host_link", getHostLink()),
-        std::pair("host_bandwidth", getHostBandwidth())})
-    if (!figure.isZero())
-      printNumber(printer, name, figure);
-  printer << '>';
-}
 
 LogicalResult DeviceGroupAttr::verify(
     Verifier emitError, StringAttr kind, int64_t nodes, int64_t devices,
@@ -276,61 +115,6 @@ LogicalResult DeviceGroupAttr::verify(
 // #dist.link
 //===----------------------------------------------------------------------===//
 
-Attribute LinkAttr::parse(AsmParser &parser, Type) {
-  SMLoc where = parser.getCurrentLocation();
-  std::string name, source, calibration, from, to;
-  double bandwidth = 0, latency = 0, oversubscription = 1, burst = 0;
-  Sharing sharing = Sharing::device;
-  const Field fields[] = {
-      {"bandwidth", &bandwidth, nullptr, nullptr, /*isRequired=*/true},
-      {"latency", &latency, nullptr, nullptr, /*isRequired=*/true},
-      {"oversubscription", &oversubscription},
-      {"burst", &burst},
-      {"source", nullptr, nullptr, &source},
-      {"calibration", nullptr, nullptr, &calibration},
-      {"from", nullptr, nullptr, &from},
-      {"to", nullptr, nullptr, &to}};
-  auto parseSharing = [&](StringRef field) -> OptionalParseResult {
-    if (field != "sharing")
-      return std::nullopt;
-    SMLoc place = parser.getCurrentLocation();
-    StringRef given;
-    if (parser.parseKeyword(&given))
-      return failure();
-    std::optional<Sharing> known = symbolizeSharing(given);
-    if (!known)
-      return parser.emitError(place)
-             << "unknown sharing '" << given << "', expected device or node";
-    sharing = *known;
-    return success();
-  };
-  if (parser.parseLess() || parser.parseString(&name) ||
-      parseFields(parser, "a link", fields, parseSharing))
-    return {};
-  return LinkAttr::getChecked(
-      errorAt(parser, where), parser.getContext(), textAttr(parser, name),
-      APFloat(bandwidth), APFloat(latency), sharing, APFloat(oversubscription),
-      APFloat(burst), textAttr(parser, source), textAttr(parser, calibration),
-      textAttr(parser, from), textAttr(parser, to));
-}
-
-void LinkAttr::print(AsmPrinter &printer) const {
-  printer << '<';
-  printer.printString(getName().getValue());
-  printNumber(printer, "bandwidth", getBandwidth());
-  printNumber(printer, "latency", getLatency());
-  printer << ", sharing = " << stringifySharing(getSharing());
-  if (getOversubscription().convertToDouble() != 1)
-    printNumber(printer, "oversubscription", getOversubscription());
-  if (!getBurst().isZero())
-    printNumber(printer, "burst", getBurst());
-  printText(printer, "source", getSource());
-  printText(printer, "calibration", getCalibration());
-  printText(printer, "from", getFrom());
-  printText(printer, "to", getTo());
-  printer << '>';
-}
-
 LogicalResult LinkAttr::verify(Verifier emitError, StringAttr name,
                                APFloat bandwidth, APFloat latency, Sharing,
                                APFloat oversubscription, APFloat burst,
@@ -360,58 +144,6 @@ LogicalResult LinkAttr::verify(Verifier emitError, StringAttr name,
 //===----------------------------------------------------------------------===//
 // #dist.machine
 //===----------------------------------------------------------------------===//
-
-Attribute MachineAttr::parse(AsmParser &parser, Type) {
-  SMLoc where = parser.getCurrentLocation();
-  std::string name;
-  SmallVector<DeviceGroupAttr> groups;
-  LinkAttr inside, between;
-  SmallVector<LinkAttr> pairs;
-  auto parseGroup = [&]() -> ParseResult {
-    return parser.parseAttribute(groups.emplace_back());
-  };
-  auto parsePart = [&](StringRef part) -> OptionalParseResult {
-    if (part == "groups")
-      return parser.parseCommaSeparatedList(AsmParser::Delimiter::Square,
-                                            parseGroup);
-    if (part == "pairs")
-      return parser.parseCommaSeparatedList(AsmParser::Delimiter::Square, [&] {
-        return parser.parseAttribute(pairs.emplace_back());
-      });
-    if (part == "inside")
-      return parser.parseAttribute(inside);
-    if (part == "between")
-      return parser.parseAttribute(between);
-    return std::nullopt;
-  };
-  if (parser.parseLess() || parser.parseString(&name) ||
-      parseFields(parser, "a machine", {}, parsePart))
-    return {};
-  return MachineAttr::getChecked(errorAt(parser, where), parser.getContext(),
-                                 textAttr(parser, name),
-                                 ArrayRef<DeviceGroupAttr>(groups), inside,
-                                 between, ArrayRef<LinkAttr>(pairs));
-}
-
-void MachineAttr::print(AsmPrinter &printer) const {
-  printer << '<';
-  printer.printString(getName().getValue());
-  printer << ", groups = [";
-  llvm::interleaveComma(getGroups(), printer,
-                        [&](DeviceGroupAttr group) { printer << group; });
-  printer << ']';
-  if (getInside())
-    printer << ", inside = " << getInside();
-  if (getBetween())
-    printer << ", between = " << getBetween();
-  if (!getPairs().empty()) {
-    printer << ", pairs = [";
-    llvm::interleaveComma(getPairs(), printer,
-                          [&](LinkAttr link) { printer << link; });
-    printer << ']';
-  }
-  printer << '>';
-}
 
 /// True if a group is on the host of the one before it.
 static bool continuesHost(ArrayRef<DeviceGroupAttr> groups, size_t index) {

@@ -187,17 +187,17 @@ func.func private @devices_c5_threads() attributes {a = #dist.devices<"a", memor
 
 // -----
 
-// expected-error @+1 {{a group of devices has no 'flops'}}
+// expected-error @+1 {{struct is missing required parameter: flops}}
 func.func private @devices_text_missing() attributes {a = #dist.devices<"a", memory = 1.0, bandwidth = 2.0e+12>}
 
 // -----
 
-// expected-error @+1 {{a group of devices has 'memory' twice}}
+// expected-error @+1 {{duplicate or unknown struct parameter name: memory}}
 func.func private @devices_text_twice() attributes {a = #dist.devices<"a", memory = 1.0, memory = 2.0e+12>}
 
 // -----
 
-// expected-error @+1 {{a group of devices has no 'colour', expected one of nodes, devices, memory, flops, bandwidth, tf32_flops, half_flops, price, node_price, cores, threads, containers, source, calibration}}
+// expected-error @+1 {{duplicate or unknown struct parameter name: colour}}
 func.func private @devices_text_unknown() attributes {a = #dist.devices<"a", colour = 1.0>}
 
 // -----
@@ -227,7 +227,8 @@ func.func private @link_c3_oversubscription() attributes {a = #dist.link<"a", ba
 
 // -----
 
-// expected-error @+1 {{unknown sharing 'rack', expected device or node}}
+// expected-error @+2 {{failed to parse Dist_LinkAttr parameter 'sharing'}}
+// expected-error @+1 {{specification: rack}}
 func.func private @link_text_sharing() attributes {a = #dist.link<"a", bandwidth = 1.0e+9, latency = 1.0e-5, sharing = rack>}
 
 // -----
@@ -238,7 +239,7 @@ func.func private @devices_c7_host() attributes {a = #dist.devices<"a", memory =
 // -----
 
 // expected-error @+1 {{a machine has no groups of devices, expected at least one}}
-func.func private @machine_c1_groups() attributes {a = #dist.machine<"a">}
+func.func private @machine_c1_groups() attributes {a = #dist.machine<"a", groups = []>}
 
 // -----
 

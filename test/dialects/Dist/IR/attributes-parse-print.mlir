@@ -64,9 +64,9 @@ module attributes {dist.grid = #dist.grid<node = 2, data = 4>} {
   }
   // What is not said about a machine is 1, a port for each device, no price.
   // CHECK: func.func private @machines
-  // CHECK-SAME: a = #dist.devices<"cpu", nodes = 1, devices = 1, memory = 1.000000e+09, flops = 2.000000e+10, bandwidth = 3.000000e+09>
+  // CHECK-SAME: a = #dist.devices<"cpu", memory = 1.000000e+09, flops = 2.000000e+10, bandwidth = 3.000000e+09>
   // CHECK-SAME: b = #dist.devices<"a100-80", nodes = 4, devices = 2, memory = 8.000000e+10, flops = 1.950000e+13, bandwidth = 2.039000e+12, price = 3.200000e+00, node_price = 1.500000e+00, source = "a data sheet">
-  // CHECK-SAME: c = #dist.link<"memory", bandwidth = 1.000000e+10, latency = 9.9999999999999995E-7, sharing = device>
+  // CHECK-SAME: c = #dist.link<"memory", bandwidth = 1.000000e+10, latency = 9.9999999999999995E-7>
   // CHECK-SAME: d = #dist.link<"ethernet \22fast\22", bandwidth = 3.125000e+09, latency = 2.500000e-01, sharing = node, oversubscription = 3.000000e+00, burst = 6.000000e+04, source = "home">
   // CHECK-SAME: e = #dist.devices<"cpu", nodes = 4, devices = 2, memory = 1.000000e+09, flops = 2.000000e+10, bandwidth = 3.000000e+09, cores = 6, threads = 3, containers = 2>
   func.func private @machines() attributes {

@@ -3,7 +3,7 @@
 
 // CHECK: dist.machine = #dist.machine<"two kinds", groups = [
 // CHECK-SAME: #dist.devices<"h100", nodes = 2, devices = 4, memory = 8.000000e+10,
-// CHECK-SAME: #dist.devices<"toaster", nodes = 1, devices = 1, memory = 1.500000e+09,
+// CHECK-SAME: #dist.devices<"toaster", memory = 1.500000e+09,
 // CHECK-SAME: ], inside = #dist.link<"nvlink-4", bandwidth = 4.500000e+11,
 // CHECK-SAME: between = #dist.link<"ethernet-25", bandwidth = 3.125000e+09, {{.*}}sharing = node>
 module attributes {dist.machine = #dist.machine<"two kinds",
