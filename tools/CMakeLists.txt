@@ -5,7 +5,6 @@ foreach(tool IN ITEMS
     kernels-bench)
   partita_add_room(${tool})
 endforeach()
-partita_add_room(benchmarks/recorder)
 
 set(commitFile "${PROJECT_BINARY_DIR}/share/partita/commit")
 add_custom_target(partita-commit COMMAND "${CMAKE_COMMAND}"

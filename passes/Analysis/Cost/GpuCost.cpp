@@ -86,7 +86,7 @@ double launchesOf(const LaunchShape &shape) {
 }
 
 /// Returns the instructions of a pool, which outlast its bytes where windows
-/// overlap. tools/bench instructions has counted them for a tap of 3 x 3.
+/// overlap. They were counted in an H100's machine code, for a window of 3 x 3.
 double poolInstructions(const LaunchShape &shape) {
   StringRef kernel = shape.kernel;
   if (!kernel.contains("_pool"))
