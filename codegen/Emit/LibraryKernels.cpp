@@ -133,9 +133,13 @@ FailureOr<LibraryKernel> libraryKernel(const Launch &launch,
     return (text == "0" ? "" : text + " + ") + splits.begin(cut);
   };
   const nn::KernelCall &call = calls.front();
-  return LibraryKernel{call.className, printArguments(lists, leaf), call.suffix,
+  return LibraryKernel{call.className,
+                       printArguments(lists, leaf),
+                       call.suffix,
                        call.title.empty() ? call.className : call.title,
-                       call.outputNames};
+                       call.outputNames,
+                       call.inputNames,
+                       call.hasMisleadingLayer};
 }
 
 std::vector<std::string>

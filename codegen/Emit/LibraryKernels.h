@@ -34,7 +34,8 @@ struct LibraryKernel {
   std::string suffix;
   /// See nn::KernelCall.
   std::string title;
-  std::map<unsigned, llvm::StringRef> outputNames;
+  std::map<unsigned, llvm::StringRef> outputNames, inputNames;
+  bool hasMisleadingLayer = false;
 };
 
 /// The object that does `launch`. Unknown kernels, element types the class

@@ -135,6 +135,7 @@ LogicalResult RankPrinter::prepare() {
   for (const Phase &phase : group.phases)
     if (failed(chooseKernels(phase)))
       return failure();
+  nameTablesByUse();
   if (isLong(group)) {
     collectArrays();
     nameSharedObjects();
@@ -242,8 +243,24 @@ LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
               : op.getSection() == Section::backward ? ".grad"
                                                      : ""))
                 .str();
+    for (auto [input, role] : kernel->inputNames)
+      valueNames[&launch.input(input)] = role;
   }
   return success();
+}
+
+void RankPrinter::nameTablesByUse() {
+  std::map<std::string, std::string> renamed;
+  for (Member &member : members)
+    if (const Buffer &buffer = *member.buffer;
+        buffer.purpose() == spmd::Purpose::variable &&
+        valueNames.contains(&buffer)) {
+      std::string name = names.make(valueNameOf(buffer));
+      renamed[std::exchange(member.name, name)] = name;
+    }
+  for (std::string &name : llvm::make_second_range(memberNames))
+    if (auto found = renamed.find(name); found != renamed.end())
+      name = found->second;
 }
 
 RankPrinter::LibraryObject
@@ -268,9 +285,12 @@ RankPrinter::makeObject(const Phase &phase, spmd::LaunchOp launch,
   // A shared object is named once all its layers are known.
   if (!isLong(group)) {
     SmallVector<StringRef> nodes = nodeNames(launch.getLoc());
-    object.name = names.make(
-        camelCase(nodes.empty() ? StringRef(kernel.className) : nodes[0]) +
-        suffix);
+    std::string layer = kernel.className;
+    if (!nodes.empty())
+      layer = kernel.hasMisleadingLayer
+                  ? nodes[0].rsplit('/').first.str() + " " + layer
+                  : nodes[0].str();
+    object.name = names.make(camelCase(layer) + suffix);
   }
   return object;
 }

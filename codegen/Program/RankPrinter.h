@@ -180,6 +180,8 @@ private:
     int site = -1; ///< The place among the phase's communications.
   };
   void collectMembers();
+  /// Renames the members of which a kernel has said what they are.
+  void nameTablesByUse();
   /// The communicators of this group's collectives, with repetitions.
   std::vector<CommunicatorKey> usedCommunicators() const;
   void collectCommunicators();
@@ -300,7 +302,7 @@ private:
   std::map<const Phase *, std::vector<Choice>> choices;
 
   std::map<const Buffer *, std::string> memberNames;
-  /// Temporaries of which their kernel says what they hold, as for a residual.
+  /// Buffers of which a kernel says what they hold, as for a residual.
   std::map<const Buffer *, std::string> valueNames;
 
   /// The members that statements outside of tables mention.

@@ -178,6 +178,8 @@ void AttentionPass::call(CallBuilder &c) const {
     c.constructor.push_back(headStrides(c, sizes, 4));
   else
     c.outputNames[1] = "softmax statistics";
+  if (masks)
+    c.inputNames[mask] = "attention mask";
 
   for (int i = 0; isGrad && i < int(c.numOutputs()); ++i) {
     bool isOfBias = c.has("trains_bias") && i + 1 == int(c.numOutputs());
@@ -240,6 +242,9 @@ static void rotary(CallBuilder &c) {
                                    c.flag("transposed"), c.dtype(0),
                                    Arg(c.integer("offset", 0)).unless("0")})});
   c.title = "rotary " + c.suffix;
+  c.inputNames = {{1, "rotary cos"}, {2, "rotary sin"}};
+  c.outputNames[0] = "rotated";
+  c.hasMisleadingLayer = true;
 }
 
 /// Both passes of a layer norm have this many inputs, some of them optional.

@@ -88,6 +88,12 @@ struct KernelCall {
   /// What some outputs hold, by their numbers. The others are named after the
   /// layer alone.
   std::map<unsigned, llvm::StringRef> outputNames;
+  /// What some inputs are to the kernel, where the nodes that make them tell
+  /// nothing, as an Unsqueeze does of a table.
+  std::map<unsigned, llvm::StringRef> inputNames;
+  /// True if the layer has the name of a last node that computes something
+  /// else, as the Add of a rotary embedding does.
+  bool hasMisleadingLayer = false;
   /// The constructor's arguments after the device.
   std::vector<Arg> constructor;
   /// The call's arguments after the stream: by default inputs, then outputs.
