@@ -16,7 +16,7 @@ jobs:
         with:
           persist-credentials: false
       - run: tools/build-wheel
-      - run: gh release upload "$TAG" build/wheel/dist/*.whl examples/first-run.ipynb --clobber
+      - run: tools/publish-release "$TAG" build/wheel/dist/*.whl
         env:
           GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}
