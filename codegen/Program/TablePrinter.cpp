@@ -637,7 +637,6 @@ LogicalResult TablePrinter::printDescribe(SetupCalls &calls) {
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
   printUpdateFacts(calls, module);
-  os << "  p.isResumable = true;\n";
   printSyncTables(calls, schedule);
   if (failed(printGradients(calls)))
     return failure();

@@ -146,18 +146,6 @@ Image imageOf(const LaunchSpec &launch, std::size_t index) {
                                                                : 1;
   if (index == ofIndices && launch.code->indexLimit)
     return imageOfIndices(tensor, launch.code->indexLimit);
-  bool isLookUp = index == 1 && (launch.kernel == "nn.gather" ||
-                                 launch.kernel == "nn.scatter_add");
-  // A program of the first release states no limit.
-  if (!launch.code->call && !launch.code->prepare &&
-      (isLookUp || tensor.elementBytes == 8)) {
-    const Dims &table =
-        (launch.kernel == "nn.scatter_add" ? launch.outputs : launch.inputs)
-            .at(0)
-            .dims;
-    auto axis = static_cast<std::size_t>(launch.number("axis", 1));
-    return imageOfIndices(tensor, axis < table.size() ? table[axis] : 1);
-  }
   if (tensor.elementBytes == 8)
     return imageOfIndices(tensor, tensor.elements());
   Image image = imageOfValues(tensor.bytes());

@@ -14,7 +14,6 @@ partita_add_runtime_library(PartitaMeasureCore
   LaunchSpec.cpp
   Measure.cpp
   Profile.cpp
-  ReleasedLaunches.cpp
   Replay.cpp
   Request.cpp
   Target.cpp

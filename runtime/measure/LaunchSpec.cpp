@@ -61,8 +61,6 @@ TensorSpec measure::parseTensor(const std::string &text) {
 LaunchCall LaunchSpec::prepare(Device &device) const {
   if (code->call)
     return code->call;
-  if (!code->prepare)
-    return prepareReleasedLaunch(device, *this);
   return code->prepare(device, code->numbers);
 }
 

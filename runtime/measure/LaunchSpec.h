@@ -54,9 +54,6 @@ struct LaunchSpec {
   std::size_t bytes() const;
 };
 
-/// Constructs a library kernel for which the program has no code.
-LaunchCall prepareReleasedLaunch(Device &device, const LaunchSpec &launch);
-
 /// A JSON object of "kernel", "inputs", "outputs" and "params": equal launches
 /// have equal texts. This and its reader are in CalibrationFile.cpp.
 std::string jsonOf(const LaunchSpec &launch);

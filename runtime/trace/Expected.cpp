@@ -111,14 +111,12 @@ std::vector<Loop> loopsOf(const Json &phases, const std::string &name) {
   constexpr std::int64_t kMostPipelineTrips = 4096;
   std::vector<Loop> loops;
   for (const Json &phase : phases) {
-    // Earlier releases wrote the loop of a step as a phase of its own.
-    bool isLoop = name == "step" && phase.at("phase") == "accumulate";
-    if (!isLoop && phase.at("phase") != name)
+    if (phase.at("phase") != name)
       continue;
     if (!phase.contains("schedule")) {
-      Loop whole{&phase, phase.value("trips", std::int64_t(1))};
+      Loop whole{&phase, 1};
       whole.add(0, phase.at("actions").size());
-      loops.insert(isLoop ? loops.begin() : loops.end(), whole);
+      loops.push_back(std::move(whole));
       continue;
     }
     for (const Json &entry : phase.at("schedule")) {

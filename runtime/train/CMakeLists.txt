@@ -44,7 +44,6 @@ partita_add_runtime_library(PartitaRuntimeTrain
   loop/ForwardBatches.cpp
   loop/LabelSums.cpp
   loop/RankContext.cpp
-  loop/ReleasedProgram.cpp
   loop/Report.cpp
   loop/TrainingLoop.cpp
   metrics/BeforeAndAfter.cpp

@@ -184,7 +184,6 @@ def expect_same_losses(found, released):
 
 
 def check_pipeline():
-    assert "proved" in run("partita", "check", "staged-certificate.json")
     flags = "--lora fc1=2 --unfreeze conv* --frozen-type nf4".split()
     program = compiled("--plan", "staged-plan.json", *flags)
     expect_resumption(program, "staged-checkpoint", "staged.jsonl")
@@ -198,7 +197,6 @@ def check_packed_chats():
 
 
 def check_small_state():
-    assert "proved" in run("partita", "check", "small-certificate.json")
     flags = "--optimizer adamw_8bit --precision bf16 --state-type bf16".split()
     program = compiled("--plan", "small-plan.json", *flags)
     # Processors differ in how they round products of bf16.
@@ -217,7 +215,6 @@ def check_run_directory():
 
 
 def check_diloco():
-    assert "proved" in run("partita", "check", "diloco-certificate.json")
     program = compiled("--plan", "diloco-plan.json")
     expect_resumption(program, "diloco-checkpoint", "diloco.jsonl", 2, 1e-3)
 
@@ -233,7 +230,6 @@ def check_average():
 
 
 def check_muon():
-    assert "proved" in run("partita", "check", "muon-certificate.json")
     flags = "--optimizer muon --group 4.*:optimizer=adafactor".split()
     program = compiled("--plan", "muon-plan.json", *flags)
     options = "--no-shuffle --schedule-table rates.csv"
@@ -265,7 +261,6 @@ def check_exported_step():
 
 
 def check_several_shapes():
-    assert "proved" in run("partita", "check", "shapes-certificate.json")
     flags = "--batch 3 --entry batch=2 --plan shapes-plan.json".split()
     expect_resumption(compiled(*flags), "shapes-checkpoint", "shapes.jsonl", 2)
 

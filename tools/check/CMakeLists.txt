@@ -37,7 +37,6 @@ add_library(PartitaCheck STATIC
   StagingReader.cpp
   Unroll.cpp
   UpdateValues.cpp
-  Upgrade.cpp
   WrittenValues.cpp)
 target_include_directories(PartitaCheck PUBLIC "${PROJECT_SOURCE_DIR}")
 target_include_directories(PartitaCheck SYSTEM PRIVATE

@@ -14,7 +14,6 @@
 #include "Members.h"
 #include "OuterStepReader.h"
 #include "ScheduleReader.h"
-#include "Upgrade.h"
 #include "tools/check/StagingReader.h"
 
 #include <algorithm>
@@ -367,7 +366,6 @@ private:
       readPhase(entry, result);
     for (const Json &entry : members.list("parameters"))
       readUse(entry, result);
-    foldAccumulatePhase(result, value.offset);
     for (Shard &shard : result.shards)
       std::sort(shard.tensors.begin(), shard.tensors.end(),
                 [](const ShardedTensor &a, const ShardedTensor &b) {
@@ -454,12 +452,18 @@ private:
           [&](const std::vector<Json> &list) { return readInputs(list); },
           phase);
     } else {
-      bool isLoop = version == 1 && phase.name == kAccumulatePhase;
-      scheduleWhole(phase, std::move(inputs),
-                    isLoop ? members.number("trips", 0, kMaxTrips) : 1);
+      scheduleWhole(phase, std::move(inputs));
     }
     members.finish();
     to.phases.push_back(std::move(phase));
+  }
+
+  /// Gives a phase the schedule that runs it once from top to bottom.
+  static void scheduleWhole(Phase &phase, std::vector<InputShare> inputs) {
+    auto end = static_cast<int>(phase.actions.size());
+    phase.fragments = {{"", FragmentKind::forward, 0, end, std::move(inputs)},
+                       {"", FragmentKind::backward, end, end, {}}};
+    phase.schedule = {{{{0}, {1}}, 1}};
   }
 
   std::vector<InputShare> readInputs(const std::vector<Json> &list) {
@@ -683,6 +687,16 @@ private:
     if (action.group > 0 && action.servers == 0)
       refuse(members.take("group"),
              "\"group\" belongs to actions with \"servers\"");
+  }
+
+  /// Takes the subject of a collective without a purpose from its label.
+  static void inferSubject(Action &call) {
+    // Of "A reads B" and "values of A" it is A. A rank without a shard of B may
+    // name what stands for it.
+    const std::string values = "values of ";
+    call.subject = call.label.starts_with(values)
+                       ? call.label.substr(values.size())
+                       : call.label.substr(0, call.label.find(" reads "));
   }
 
   /// A bucket serves several layers, and servers have none. The parameters in

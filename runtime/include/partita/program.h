@@ -232,9 +232,7 @@ struct Accumulation {
   std::vector<std::int64_t> trips = {};
   /// How the samples of the last micro-batch are sharded, per input.
   std::vector<Split> lastSplits = {};
-  /// The most kernels and collectives that the `step()` of a rank issues. It is
-  /// 0 in programs of earlier releases, whose `step()` runs only the last
-  /// micro-batch and leaves the others to `accumulate()`.
+  /// The most kernels and collectives that the `step()` of a rank issues.
   std::int64_t launches = 0;
 };
 
@@ -380,8 +378,7 @@ struct Program {
   /// and class weights; 0 where the label is ignored. May be evalLoss itself.
   std::optional<Tensor> evalCrossEntropy;
 
-  /// Whether the variables are all that a step leaves to the next, and
-  /// `ownedShards()` is implemented. Checkpoints need this.
+  /// Nothing reads this, but the sources of version 0.5.0 set it.
   bool isResumable = false;
 
   /// One f32 on workers, where the step computes it: the global norm of the
@@ -600,8 +597,6 @@ public:
   /// partita/shares.h) to all ranks, which is needed where somebody looks at
   /// them between steps.
   virtual void gather() {}
-  /// Only programs of earlier releases have this; see Accumulation::launches.
-  virtual void accumulate() {}
   /// Outside these shards, the rank's copy of their buffers is out of date.
   virtual std::vector<OwnedShard> ownedShards() { return {}; }
   /// Makes the 16-bit copies of the parameters, which steps then keep up to

@@ -141,7 +141,7 @@ std::string Checkpointing::placeSnapshot(Snapshot &snapshot) {
 }
 
 void Checkpointing::onTrainBegin() {
-  if (!options.takesSnapshots() || !program.isResumable)
+  if (!options.takesSnapshots())
     return;
   RankLog::Doing doing(run.log, Activity::files);
   Keeping keeping = options.snapshots == "shared"  ? Keeping::shared

@@ -15,7 +15,6 @@
 #include "device/stream/MemoryGauge.h"
 #include "trace/CallCheck.h"
 #include "train/job/Vote.h"
-#include "train/loop/ReleasedProgram.h"
 
 #include <algorithm>
 #include <numeric>
@@ -48,7 +47,7 @@ static std::int64_t countGraphs(const Program &program) {
     // A graph reads its inputs from one of two slots.
     graphs = std::lcm<std::int64_t>(graphs, 2);
     // The first step will show more, as a scheduled operation may launch many.
-    if (launchesPerStep(program) > mostLaunches(program))
+    if (program.accumulation->launches > mostLaunches(program))
       return 0;
     for (int rank = 0; rank < program.workers(); ++rank) {
       double bytes = 0;
@@ -67,7 +66,7 @@ DataStepRunner::Runner::Runner(const Program &program, Rank &rank)
                             [&](const Input &input) {
                               return hasTile(program, input.tensor, rank.index);
                             })),
-      rankProgram(makeRankProgram(program, rank)) {}
+      rankProgram(program.make(rank)) {}
 
 DataStepRunner::DataStepRunner(const Job &job, Rank &rank, RankLog &log,
                                CallCheck *checks,

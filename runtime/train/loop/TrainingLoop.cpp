@@ -180,8 +180,8 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
     for (const Tensor *each : variablesOf(entries[entry], {Role::metric}))
       if (run.isFirst() && each->name.starts_with(kStepScalarPrefix))
         scalars[entry].push_back(each);
-  // Programs of earlier releases must be told whether loss scaling has skipped
-  // the last step, and compared collectives wait for the streams.
+  // Updates that count their steps must be told whether loss scaling has
+  // skipped the last one, and compared collectives wait for the streams.
   bool mustWait =
       (program.unscale && !program.followsSkippedSteps) || run.checks;
   for (const std::unique_ptr<Callback> &callback : callbacks)

@@ -39,7 +39,6 @@ Program stagedProgram(bool hasStages) {
     p.classOfRank = {0, 1, 2, 3, 4};
   }
   p.globalBatch = kStagedBatch;
-  p.isResumable = true;
   p.arenaBytes.assign(p.ranks(), 0);
   auto place = [&](const char *name, const Dims &dims,
                    const std::set<int> &stages,
