@@ -9,7 +9,7 @@
 #===----------------------------------------------------------------------===#
 
 cmake_minimum_required(VERSION 4.4)
-project(Partita VERSION 0.5.0 LANGUAGES C CXX)
+project(Partita VERSION 0.6.0 LANGUAGES C CXX)
 
 list(APPEND CMAKE_MODULE_PATH "${CMAKE_CURRENT_SOURCE_DIR}/cmake")
 

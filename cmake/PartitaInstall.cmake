@@ -66,8 +66,8 @@ set(CPACK_DEBIAN_PACKAGE_SUGGESTS "cmake (>= 4.4), python3")
 # dpkg finds what the tools load. What they compile and link programs with is
 # listed here; the link files name the OpenMP library of this very compiler.
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
-set(depends g++ libdnnl-dev libjpeg-dev libpng-dev libzip-dev
-  ocl-icd-opencl-dev)
+set(depends g++ libdnnl-dev libjpeg-dev libpng-dev libutf8proc-dev
+  libzip-dev ocl-icd-opencl-dev)
 string(REGEX MATCH "^[0-9]+" major "${CMAKE_CXX_COMPILER_VERSION}")
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   list(APPEND depends g++-${major})

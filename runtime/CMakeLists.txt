@@ -13,7 +13,7 @@
 
 cmake_minimum_required(VERSION 4.4)
 if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
-  project(PartitaRuntime VERSION 0.5.0 LANGUAGES C CXX)
+  project(PartitaRuntime VERSION 0.6.0 LANGUAGES C CXX)
   set(PARTITA_SANITIZE "" CACHE STRING
     "Sanitizer to build with: empty, address (with undefined) or thread")
   option(PARTITA_WERROR "Treat compiler warnings as errors" OFF)
@@ -64,6 +64,20 @@ function(partita_add_runtime_library name)
   target_link_libraries(${name} PUBLIC PartitaRuntimeHeaders ${arg_LINK})
   install(TARGETS ${name} EXPORT PartitaRuntimeTargets)
 endfunction()
+
+# partita_link_by_path(TARGET NAME HEADER): links libNAME so that neither the
+# link files of emitted programs nor the installed package have to find it again.
+function(partita_link_by_path target name header)
+  find_library(PARTITA_${name}_LIBRARY ${name})
+  find_path(PARTITA_${name}_INCLUDE_DIR ${header})
+  if(NOT PARTITA_${name}_LIBRARY OR NOT PARTITA_${name}_INCLUDE_DIR)
+    message(FATAL_ERROR "lib${name} not found: install lib${name}-dev")
+  endif()
+  target_include_directories(${target} SYSTEM PRIVATE
+    "${PARTITA_${name}_INCLUDE_DIR}")
+  target_link_libraries(${target} PRIVATE "${PARTITA_${name}_LIBRARY}")
+endfunction()
+
 set(PARTITA_RUNTIME_SOURCE_DIR "${CMAKE_CURRENT_SOURCE_DIR}")
 
 foreach(room IN ITEMS text base io device/stream device/cpu device/cuda
@@ -93,9 +107,6 @@ if(TARGET PartitaLibraryTargetCuda)
   partita_add_runtime_bundle(PartitaLibraryCuda PartitaLibraryCore
     PartitaLibraryTargetCuda PartitaRedistribution PartitaKernelsCuda)
 endif()
-# Names that version 0.1.0 exported.
-partita_add_runtime_bundle(PartitaRuntimeCore PartitaRuntimeTrain)
-partita_add_runtime_bundle(PartitaHost PartitaRuntimeBase)
 
 # The package that emitted folders find with find_package(PartitaRuntime), in
 # the build tree and installed.

@@ -4,4 +4,4 @@ partita_add_library(PartitaCertificate
   MoveTables.cpp
   PhaseText.cpp
   ShardTable.cpp
-  LINK PartitaNN PartitaNNKernels PartitaSPMD PartitaLayouts)
+  LINK PartitaNN PartitaNNKernels PartitaSPMD PartitaLayouts PartitaRuntimeIO)

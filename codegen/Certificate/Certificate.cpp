@@ -79,14 +79,14 @@ private:
   void printHeader() {
     auto nameOf = [&](StringRef attribute) {
       auto value = module->getAttrOfType<StringAttr>(attribute);
-      return quoted(value ? value.getValue() : "");
+      return jsonString(value ? value.getValue() : "");
     };
 
     size_t servers = 0;
     for (spmd::ClassOp classOp : classes)
       servers += classOp.getServers() ? classOp.getRanks().size() : 0;
     os << "{\n\"format\": \"partita-certificate\",\n\"version\": " << version
-       << ",\n\"program\": " << quoted(module.getName().value_or("model"))
+       << ",\n\"program\": " << jsonString(module.getName().value_or("model"))
        << ",\n\"model\": " << nameOf(nn::kModelAttr)
        << ",\n\"loss\": " << nameOf(kLossAttr)
        << ",\n\"optimizer\": " << nameOf(kOptimizerAttr)
@@ -102,7 +102,7 @@ private:
          << numbersText(pipeline.getPlacement()) << "}";
     os << ",\n\"grid\": [";
     for (auto [i, axis] : llvm::enumerate(grid.getAxes())) {
-      os << (i ? ", [" : "[") << quoted(axis.getValue()) << ", "
+      os << (i ? ", [" : "[") << jsonString(axis.getValue()) << ", "
          << grid.getSizes()[i];
       if (grid.isRagged() && !grid.getOn()[i].empty())
         os << ", " << numbersText(grid.getOn()[i]);
@@ -202,7 +202,7 @@ private:
 
   /// Opens the object of a parameter or a result.
   void printTensor(StringRef name, RankedTensorType type) {
-    os << " {\"name\":" << quoted(name)
+    os << " {\"name\":" << jsonString(name)
        << ",\"type\":" << typeText(type.getElementType())
        << ",\"shape\":" << numbersText(type.getShape());
   }
@@ -230,7 +230,8 @@ private:
     SmallVector<std::string> entries;
     for (auto variable : module.getOps<nn::VariableOp>())
       if (variable->hasAttr(nn::kWrittenAttr))
-        entries.push_back("{\"name\":" + quoted(variable.getSymName()) + "}");
+        entries.push_back("{\"name\":" + jsonString(variable.getSymName()) +
+                          "}");
     if (!entries.empty())
       os << "\"written\": [" << llvm::join(entries, ",") << "],\n";
   }
@@ -277,7 +278,7 @@ private:
   }
 
   void printClass(spmd::ClassOp classOp, llvm::raw_ostream &to) {
-    to << "{\"name\":" << quoted(classOp.getSymName())
+    to << "{\"name\":" << jsonString(classOp.getSymName())
        << ",\"ranks\":" << ranksText(classOp.getRanks());
     if (classOp.getServers())
       to << ",\"servers\":true";
@@ -351,7 +352,7 @@ private:
     if (facts.update >= 0)
       to << ",\"update\":" << facts.update;
     if (facts.copy.end > facts.copy.begin)
-      to << ",\"copy\":{\"name\":" << quoted(facts.copyName)
+      to << ",\"copy\":{\"name\":" << jsonString(facts.copyName)
          << ",\"value\":" << bytesText(facts.copy) << "}";
     to << "}";
   }

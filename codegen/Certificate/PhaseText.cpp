@@ -22,25 +22,21 @@
 #include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
+#include "runtime/io/Json.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Format.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 using namespace mlir;
 
 namespace partita::certificate {
 
-std::string quoted(StringRef text) {
-  std::string result;
-  llvm::raw_string_ostream os(result);
-  os << llvm::json::Value(llvm::json::fixUTF8(text));
-  return result;
-}
+std::string jsonString(StringRef text) { return dumpJson(text.str()); }
 
 std::string axesText(ArrayRef<StringAttr> axes) {
   std::string text = "[";
   for (StringAttr axis : axes)
-    text += (text.size() > 1 ? "," : "") + quoted(axis.getValue());
+    text += (text.size() > 1 ? "," : "") + jsonString(axis.getValue());
   return text + "]";
 }
 
@@ -63,12 +59,12 @@ std::string numbersText(ArrayRef<int64_t> numbers) {
 std::string typeText(Type element) {
   std::string text;
   llvm::raw_string_ostream(text) << element;
-  return quoted(text);
+  return jsonString(text);
 }
 
 static std::string layerText(Operation *op) {
   std::string name = spmd::locationName(op->getLoc());
-  return name.empty() ? "" : ",\"layer\":" + quoted(StringRef(name));
+  return name.empty() ? "" : ",\"layer\":" + jsonString(StringRef(name));
 }
 
 /// What the proofs need to know of a constant that is one number throughout.
@@ -180,7 +176,7 @@ static void printTransfer(spmd::TransferOp transfer, llvm::raw_ostream &os) {
 /// Prints the name of a fragment or of its call, and in a pipeline its stage.
 template <typename OpT>
 static void printFragmentName(OpT op, llvm::raw_ostream &os) {
-  os << quoted(StringRef(spmd::fragmentName(op.getKind(), op.getLast())));
+  os << jsonString(StringRef(spmd::fragmentName(op.getKind(), op.getLast())));
   if (dist::PipelineAttr::of(op) && spmd::takesMicroBatch(op.getKind()))
     os << ",\"stage\":" << op.getStage();
 }
@@ -216,7 +212,7 @@ static void printSchedule(Block &calls, llvm::raw_ostream &os) {
 }
 
 void PhaseText::print(llvm::raw_ostream &os) {
-  os << "{\"phase\":" << quoted(name);
+  os << "{\"phase\":" << jsonString(name);
   bool hasSchedule = needsSchedule();
   os << ",\n\"inputs\":[";
   if (!hasSchedule)
@@ -308,7 +304,7 @@ void PhaseText::printInputs(bool isLast, llvm::raw_ostream &os) const {
     RankedTensorType shard = dist::localType(grid, layout, whole, rank);
     if (type.getNumElements() == shard.getNumElements() || type.getRank() == 0)
       type = shard;
-    os << comma << "\n {\"name\":" << quoted(buffer.getName())
+    os << comma << "\n {\"name\":" << jsonString(buffer.getName())
        << ",\"samples\":" << type.getDimSize(0) << ",\"axes\":"
        << axesText(grid, dist::toLayout(grid, layout).dims[0].axes) << "}";
   }
@@ -316,13 +312,13 @@ void PhaseText::printInputs(bool isLast, llvm::raw_ostream &os) const {
 
 void PhaseText::printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os) {
   auto type = cast<MemRefType>(buffer.getBuffer().getType());
-  os << "{\"name\":" << quoted(buffer.getName()) << ",\"purpose\":\""
+  os << "{\"name\":" << jsonString(buffer.getName()) << ",\"purpose\":\""
      << stringifyPurpose(buffer.getPurpose())
      << "\",\"type\":" << typeText(type.getElementType())
      << ",\"count\":" << type.getNumElements()
      << ",\"at\":" << buffer.getOffset();
   if (auto subject = buffer->getAttrOfType<StringAttr>(kGradientOfAttr))
-    os << ",\"gradient_of\":" << quoted(subject.getValue());
+    os << ",\"gradient_of\":" << jsonString(subject.getValue());
   if (buffer.getStride() > 0)
     os << ",\"stride\":" << buffer.getStride();
   if (buffer.getDepth() > 0)
@@ -330,7 +326,7 @@ void PhaseText::printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os) {
   if (std::optional<uint64_t> channel = buffer.getChannel())
     os << ",\"channel\":" << *channel
        << ",\"peers\":" << numbersText(buffer.getPeersAttr())
-       << ",\"carries\":" << quoted(stringifyEnum(buffer.getCarries()));
+       << ",\"carries\":" << jsonString(stringifyEnum(buffer.getCarries()));
   if (std::optional<int64_t> stage = dist::stageOf(buffer);
       stage && buffer.getChannel())
     os << ",\"stage\":" << *stage;
@@ -371,7 +367,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
       isMeanOfAllTerms(loss.getValue()) &&
       (isCrossEntropy(loss) || !launch.getKernel().contains("cross_entropy"));
   LaunchFacts facts = certificate::factsOf(launch, grid, isMeanStep);
-  os << "{\"launch\":" << quoted(launch.getKernel()) << layerText(launch)
+  os << "{\"launch\":" << jsonString(launch.getKernel()) << layerText(launch)
      << ",\"stream\":\"" << stringifyStream(launch.getStream()) << "\"";
   list("reads", launch.getInputs());
   list("writes", launch.getOutputs());
@@ -435,13 +431,13 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
 void PhaseText::printCall(spmd::CommunicateOp call, llvm::raw_ostream &os) {
   auto type = cast<MemRefType>(call.getBuffer().getType());
   os << "{\"call\":" << callNumbers.lookup(call)
-     << ",\"kind\":" << quoted(stringifyEnum(call.getKind()))
-     << ",\"label\":" << quoted(call.getLabel()) << layerText(call)
-     << ",\"purpose\":" << quoted(stringifyEnum(call.getPurpose()))
+     << ",\"kind\":" << jsonString(stringifyEnum(call.getKind()))
+     << ",\"label\":" << jsonString(call.getLabel()) << layerText(call)
+     << ",\"purpose\":" << jsonString(stringifyEnum(call.getPurpose()))
      << ",\"stream\":\"" << stringifyStream(call.getStream())
      << "\",\"axes\":" << axesText(call.getAxes());
   if (auto algorithm = call.getAlgorithm())
-    os << ",\"algorithm\":" << quoted(stringifyEnum(*algorithm));
+    os << ",\"algorithm\":" << jsonString(stringifyEnum(*algorithm));
   bool isMix = call.getKind() == spmd::Collective::mix;
   if (isMix)
     os << ",\"mix_phase\":" << call.getMixPhase();

@@ -22,7 +22,7 @@
 namespace partita::certificate {
 
 /// Text in double quotes, as JSON has it.
-std::string quoted(llvm::StringRef text);
+std::string jsonString(llvm::StringRef text);
 /// ["pr","pc"]
 std::string axesText(llvm::ArrayRef<mlir::StringAttr> axes);
 std::string axesText(mlir::ArrayAttr axes);

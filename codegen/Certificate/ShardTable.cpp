@@ -82,7 +82,7 @@ void ShardTable::print(const llvm::StringSet<> &trained,
          dist::toLayout(grid, buffer.getLayoutAttr()).dims)
       llvm::append_range(cut, dim.axes);
     std::string &list = frozen[bytes.shard];
-    list += (list.empty() ? "{\"name\":" : ",{\"name\":") + quoted(name) +
+    list += (list.empty() ? "{\"name\":" : ",{\"name\":") + jsonString(name) +
             ",\"value\":" + bytesText({bytes.begin, bytes.end}) +
             ",\"cut\":" + axesText(grid, cut) + "}";
   }
@@ -94,7 +94,7 @@ void ShardTable::print(const llvm::StringSet<> &trained,
     int64_t elements = buffer.getShardAttr().getElements();
     int64_t block = buffer.getShardAttr().getBlock();
     auto group = owners.try_emplace(axes, buffer.getOperation(), axes).first;
-    os << (i ? ",\n " : "\n ") << "{\"name\":" << quoted(buffer.getName())
+    os << (i ? ",\n " : "\n ") << "{\"name\":" << jsonString(buffer.getName())
        << ",\"type\":" << typeText(typeOf(buffer).getElementType())
        << ",\"count\":" << typeOf(buffer).getNumElements()
        << ",\"at\":" << buffer.getOffset() << ",\"elements\":" << elements

@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/IR/StepScalars.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "dialects/Partita/LayerName.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
@@ -139,8 +140,7 @@ void dropMetricsOfWholeBatch(func::FuncOp eval, int64_t batch) {
     };
     OwningOpRef<func::FuncOp> alone = eval.clone();
     keepResults(*alone, isItsTerm);
-    if (ScopedDiagnosticHandler silent(eval.getContext(),
-                                       [](Diagnostic &) { return success(); });
+    if (const HideDiagnostics hidden(eval.getContext());
         succeeded(SampleFlow::compute(*alone, batch, /*layouts=*/nullptr)))
       continue;
     InFlightDiagnostic remark =
@@ -158,8 +158,7 @@ void dropMetricsOfWholeBatch(func::FuncOp eval, int64_t batch) {
 void dropScalarsOfWholeBatch(func::FuncOp step, int64_t batch) {
   SmallVector<StringRef> dropped;
   for (auto assign : step.getOps<nn::AssignOp>()) {
-    ScopedDiagnosticHandler silent(step.getContext(),
-                                   [](Diagnostic &) { return success(); });
+    const HideDiagnostics hidden(step.getContext());
     if (nn::logsScalar(assign) && failed(SampleFlow::check(assign, batch)))
       dropped.push_back(assign.getVariable());
   }

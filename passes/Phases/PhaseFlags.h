@@ -14,7 +14,7 @@
 #define PARTITA_PASSES_PHASES_PHASEFLAGS_H
 
 #include "passes/Phases/Pipelines.h"
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 
 namespace partita {
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Phases/PinnedRewrites.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "passes/Plan/Request/Pins.h"
 #include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Passes.h"
@@ -90,7 +91,7 @@ static std::vector<LostLayer> findLostLayers(const PinnedGraph &before,
 static OwningOpRef<ModuleOp> tryOnCopy(ModuleOp module,
                                        ArrayRef<Rewrite> rewrites) {
   OwningOpRef<ModuleOp> copy = module.clone();
-  ScopedDiagnosticHandler ignore(module.getContext(), [](Diagnostic &) {});
+  const HideDiagnostics hidden(module.getContext());
   PassManager manager(module.getContext());
   manager.enableVerifier(false);
   for (const Rewrite &create : rewrites)

@@ -21,7 +21,7 @@
 #define PARTITA_PASSES_PHASES_STOREDREQUEST_H
 
 #include "passes/Phases/Pipelines.h"
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 #include <map>
 
 namespace partita {

@@ -6,14 +6,12 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeBase
-  CommandLine.cpp
   Entries.cpp
   Failure.cpp
   Grid.cpp
   Host.cpp
   HostShare.cpp
   Launch.cpp
-  MixCodes.cpp
   Notes.cpp
   PackedWeights.cpp
   Parallel.cpp
@@ -30,8 +28,3 @@ partita_add_runtime_library(PartitaRuntimeBase
   LINK Threads::Threads)
 target_compile_definitions(PartitaRuntimeBase PRIVATE
   PARTITA_RUNTIME_VERSION="${PROJECT_VERSION}")
-
-# Headers only, so that users of the installed runtime need not have it.
-find_path(PARTITA_CLI11_DIR CLI/App.hpp REQUIRED)
-target_include_directories(PartitaRuntimeBase SYSTEM PRIVATE
-  "${PARTITA_CLI11_DIR}")

@@ -42,6 +42,7 @@ partita_add_runtime_library(PartitaRuntimeData
   Tokens.cpp
   ValidationSplit.cpp
   LINK PartitaRuntimeDecode PartitaRuntimeStep PartitaRuntimeTrace)
+partita_link_by_path(PartitaRuntimeData utf8proc utf8proc.h)
 
 # Programs carry the text of the Python modules that run a Dataset.
 set(workers

@@ -12,7 +12,8 @@
 
 namespace partita {
 
-/// Returns a name in lower case, without typography and a final full stop.
+/// Returns a name in lower case and with composed accents, without typography
+/// and a final full stop.
 std::string plainClassName(const std::string &name);
 
 /// Returns two of the names that differ only in case, width, a final full stop

@@ -7,9 +7,9 @@
 
 #include "data/DataOptions.h"
 
-#include "base/CommandLine.h"
 #include "data/FileNames.h"
 #include "io/File.h"
+#include "text/CommandLine.h"
 
 #include <algorithm>
 #include <cmath>

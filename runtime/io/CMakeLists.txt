@@ -17,6 +17,7 @@ partita_add_runtime_library(PartitaRuntimeIO
   FollowedPath.cpp
   FourBitWeight.cpp
   Json.cpp
+  MixCodes.cpp
   LogFile.cpp
   NpyFile.cpp
   NumberList.cpp

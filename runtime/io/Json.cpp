@@ -155,11 +155,20 @@ std::string partita::dumpJson(const Json &value, int indent) {
   return value.dump(indent, ' ', false, Json::error_handler_t::replace);
 }
 
+Json partita::jsonOrNull(std::string_view text) {
+  Json value;
+  return parseJson(text, value) ? Json() : std::move(value);
+}
+
+bool partita::isUtf8(std::string_view text) {
+  return dumpJson(text) ==
+         Json(text).dump(-1, ' ', false, Json::error_handler_t::ignore);
+}
+
 Json partita::roundedJson(double value, int digits) {
   char text[32];
   std::snprintf(text, sizeof(text), "%.*g", digits, value);
-  Json number;
-  return parseJson(text, number) ? Json() : number;
+  return jsonOrNull(text);
 }
 
 const Json &partita::memberOf(const Json &object, std::string_view name) {
@@ -173,6 +182,10 @@ std::optional<std::int64_t> partita::integerOf(const Json &value) {
       (value.is_number_unsigned() && value.get<std::uint64_t>() > INT64_MAX))
     return std::nullopt;
   return value.get<std::int64_t>();
+}
+
+std::optional<double> partita::realOf(const Json &value) {
+  return value.is_number() ? std::optional(value.get<double>()) : std::nullopt;
 }
 
 std::string partita::stringOrEmpty(const Json &value) {

@@ -46,6 +46,12 @@ parseJson(std::string_view text, Json &value, JsonLimits limits = {});
 /// not UTF-8 are replaced, and numbers that are not finite become null.
 std::string dumpJson(const Json &value, int indent = -1);
 
+/// Returns the value of a text, or null if the text is not valid JSON.
+Json jsonOrNull(std::string_view text);
+
+/// JSON holds only such text.
+bool isUtf8(std::string_view text);
+
 /// A number that is written with at most `digits` significant digits.
 Json roundedJson(double value, int digits);
 
@@ -54,6 +60,9 @@ const Json &memberOf(const Json &object, std::string_view name);
 
 /// The value, if it was written as an integer and fits.
 std::optional<std::int64_t> integerOf(const Json &value);
+
+/// The value, if it is a number.
+std::optional<double> realOf(const Json &value);
 
 /// Returns the value if it is a string, and "" otherwise.
 std::string stringOrEmpty(const Json &value);

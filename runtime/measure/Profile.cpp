@@ -13,16 +13,17 @@
 //===----------------------------------------------------------------------===//
 
 #include "base/Clock.h"
-#include "base/CommandLine.h"
 #include "base/HostShare.h"
 #include "comm/combine/Patterns.h"
 #include "device/stream/HostArena.h"
+#include "io/Digest.h"
 #include "io/File.h"
 #include "io/Json.h"
 #include "measure/Calls.h"
 #include "measure/Measure.h"
 #include "measure/Replay.h"
 #include "partita/host.h"
+#include "text/CommandLine.h"
 
 #include <nlohmann/json.hpp>
 
@@ -88,12 +89,10 @@ private:
 };
 
 std::vector<int> Profiler::firstWithSame(const std::string &text) {
-  // FNV-1a, on which all hosts agree.
-  std::uint64_t hash = 0xcbf29ce484222325;
-  for (unsigned char c : text)
-    hash = (hash ^ c) * 0x100000001b3;
+  Digest digest;
+  digest.add(text);
   std::vector<std::int64_t> all(world.size, INT64_MIN);
-  all[world.rank] = static_cast<std::int64_t>(hash);
+  all[world.rank] = static_cast<std::int64_t>(digest.value());
   world.maximum(all.data(), world.size);
   std::vector<int> first;
   for (std::int64_t each : all)

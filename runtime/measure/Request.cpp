@@ -10,7 +10,7 @@
 
 #include "measure/Request.h"
 
-#include "base/CommandLine.h"
+#include "text/CommandLine.h"
 
 using namespace partita;
 

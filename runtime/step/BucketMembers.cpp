@@ -15,7 +15,8 @@
 
 using namespace partita;
 
-/// FNV-1a, which unlike std::hash is the same on every host.
+/// FNV-1a. Stochastic rounding draws by this key, so another hash would change
+/// the results of stored runs.
 static std::uint64_t keyOfName(const std::string &name) {
   std::uint64_t hash = 0xCBF29CE484222325u;
   for (unsigned char letter : name)

@@ -6,6 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeText
+  CommandLine.cpp
   Quantity.cpp
   Spelling.cpp
   TextFile.cpp)

@@ -12,9 +12,9 @@
 
 #include "train/RunProgram.h"
 
-#include "base/ErrorReport.h"
 #include "base/Replicas.h"
 #include "base/Signals.h"
+#include "text/ErrorReport.h"
 #include "train/RankRun.h"
 #include "train/Supervisor.h"
 #include "train/job/DataListing.h"

@@ -7,8 +7,8 @@
 
 #include "train/Supervisor.h"
 
-#include "base/ErrorReport.h"
 #include "base/HostShare.h"
+#include "text/ErrorReport.h"
 #include "text/Quantity.h"
 
 #include "train/job/Outputs.h"

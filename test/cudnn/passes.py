@@ -71,7 +71,7 @@ _T5 = Layer(4, 8, 8, 512, 512, 64, 64, bias=(1, 8, 512, 512), trains_bias=1)
 _BERT = Layer(4, 12, 12, 512, 512, 64, 64, mask=(4, 1, 1, 512), ratio=0.1)
 
 LAYERS = {
-    # The rows of the table in docs/reference/attention.md.
+    # The rows of the table in docs/reference/kernels.md.
     "causal, or no mask": llama(),
     "padding": llama()._replace(mask=(2, 1, 1, 4096)),
     "packed samples": llama(packed=True),

@@ -279,7 +279,7 @@ partita_add_unit_test(AttentionTableTest unit/AttentionTableTest.cpp
   LINK PartitaKernelSizes)
 if(TARGET AttentionTableTest)
   target_compile_definitions(AttentionTableTest PRIVATE
-    PARTITA_ATTENTION_PAGE="${runtime}/../docs/reference/attention.md")
+    PARTITA_ATTENTION_PAGE="${runtime}/../docs/reference/kernels.md")
 endif()
 
 # And the channels by the suite of all channels.

@@ -13,4 +13,4 @@ endif()
 # Not part of a normal build: ninja ChannelsBench, then tools/bench channels.
 add_executable(ChannelsBench EXCLUDE_FROM_ALL ChannelsBench.cpp)
 target_link_libraries(ChannelsBench PRIVATE
-  PartitaCommMpi PartitaDeviceCpu MPI::MPI_CXX)
+  PartitaCommMpi PartitaDeviceCpu PartitaRuntimeText MPI::MPI_CXX)

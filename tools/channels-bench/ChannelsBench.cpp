@@ -19,8 +19,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "base/Clock.h"
-#include "base/CommandLine.h"
 #include "partita/backend.h"
+#include "text/CommandLine.h"
 
 #include <algorithm>
 #include <cstdio>

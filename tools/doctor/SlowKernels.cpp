@@ -8,10 +8,11 @@
 #include "tools/doctor/SlowKernels.h"
 
 #include "passes/Analysis/Calibration/Calibration.h"
+#include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 namespace partita::doctor {
 
@@ -19,20 +20,17 @@ namespace partita::doctor {
 static std::vector<std::pair<double, std::string>>
 compareWithPrices(const cost::Calibration &calibration,
                   llvm::StringRef prices) {
-  std::vector<llvm::json::Object> rows;
+  std::vector<Json> rows;
   for (llvm::StringRef line : llvm::split(prices, '\n'))
-    if (auto row = llvm::expectedToOptional(llvm::json::parse(line));
-        row && row->getAsObject())
-      rows.push_back(*row->getAsObject());
+    rows.push_back(jsonOrNull(line));
   std::vector<std::pair<double, std::string>> lines;
   for (const cost::LaunchPoint &point : calibration.launches) {
-    const llvm::json::Value launch =
-        llvm::cantFail(llvm::json::parse(cost::describeLaunch(point.shape)));
-    for (llvm::json::Object &row : rows) {
-      if (row["launch"] != launch)
+    const Json launch = jsonOrNull(cost::describeLaunch(point.shape));
+    for (const Json &row : rows) {
+      if (memberOf(row, "launch") != launch)
         continue;
-      const int64_t count = row.getInteger("count").value_or(0);
-      const double price = row.getNumber("seconds").value_or(0);
+      const int64_t count = integerOf(memberOf(row, "count")).value_or(0);
+      const double price = realOf(memberOf(row, "seconds")).value_or(0);
       lines.emplace_back(double(count) * (point.time.seconds - price),
                          llvm::formatv("{0} x {1}, priced at {2}: {3}", count,
                                        formatSeconds(point.time.seconds),

@@ -11,7 +11,7 @@
 
 #include "tools/frontend/Diagnostics.h"
 #include "dialects/Dist/Interfaces/CompilerBug.h"
-#include "runtime/base/ErrorReport.h"
+#include "runtime/text/ErrorReport.h"
 #include "tools/frontend/Version.h"
 #include "llvm/ADT/StringExtras.h"
 

@@ -7,6 +7,7 @@
 
 #include "tools/frontend/Model.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Phases/PinnedRewrites.h"
 #include "passes/Simplify/KeptLayers.h"
@@ -63,9 +64,7 @@ static OwningOpRef<ModuleOp> importUnderPins(MLIRContext &context,
   if (import.keptNodes.empty())
     return module;
   // The first import has given all warnings.
-  ScopedDiagnosticHandler errorsOnly(&context, [](Diagnostic &each) {
-    return failure(each.getSeverity() == DiagnosticSeverity::Error);
-  });
+  const HideWarnings hidden(&context);
   nn::ImportReport first = std::exchange(report, {});
   module = nn::importOnnx(context, path, import, report);
   for (const std::string &node : import.keptNodes)

@@ -8,7 +8,7 @@
 #ifndef PARTITA_TOOLS_FRONTEND_MODELFLAGS_H
 #define PARTITA_TOOLS_FRONTEND_MODELFLAGS_H
 
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 #include "tools/frontend/Model.h"
 
 namespace partita::frontend {

@@ -28,7 +28,7 @@ CUDA_PLACES = (
 
 # Their code is in Partita's binaries, though none of their files is copied.
 COMPILED_IN = (
-    *("cli11", "dlpack", "libstdcxx-devel_linux-64", "llvmdev", "mlir"),
+    *("dlpack", "libstdcxx-devel_linux-64", "llvmdev", "mlir"),
     *("nlohmann_json", "sysroot_linux-64", "xxhash"),
 )
 

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/OutputStream.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "dialects/Partita/PartitaDialect.h"
 #include "mlir/Parser/Parser.h"
 #include "mlir/Pass/PassInstrumentation.h"
@@ -53,8 +54,7 @@ readRequest(StringRef text, const DialectRegistry &registry) {
   if (!text.contains(partita::kRequestAttr))
     return std::nullopt;
   MLIRContext context(registry, MLIRContext::Threading::DISABLED);
-  const ScopedDiagnosticHandler silent(&context,
-                                       [](Diagnostic &) { return success(); });
+  const partita::HideDiagnostics hidden(&context);
   OwningOpRef<ModuleOp> module = parseSourceString<ModuleOp>(
       text, ParserConfig(&context, /*verifyAfterParse=*/false));
   if (!module || !(*module)->hasAttr(partita::kRequestAttr))

@@ -8,6 +8,7 @@
 #include "AttentionAdvice.h"
 #include "codegen/Program/BuildProgram.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "passes/Analysis/Cost/AttentionRoute.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -113,8 +114,7 @@ OwningOpRef<ModuleOp> scheduleForOneGpu(ModuleOp model,
   options.machineFile.clear();
   options.onLayerFound = nullptr;
   options.inspection = nullptr;
-  ScopedDiagnosticHandler silent(model.getContext(),
-                                 [](Diagnostic &) { return success(); });
+  const HideDiagnostics hidden(model.getContext());
   OwningOpRef<ModuleOp> copy = model.clone();
   if (failed(runPhases(*copy, Phase::train, options)) ||
       !copy->walk([](nn::AttentionOp) { return WalkResult::interrupt(); })

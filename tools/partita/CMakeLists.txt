@@ -29,12 +29,10 @@ partita_add_tool(partita
   RestEntries.cpp
   Results.cpp
   Simulate.cpp
-  SlowPaths.cpp
   Status.cpp
   StoredFlags.cpp
   SweepCommand.cpp
   Train.cpp
-  UnfusedLayers.cpp
   partita.cpp
   LINK PartitaFrontend PartitaSimulationReports PartitaCompare PartitaPublished
     PartitaCertificate PartitaCodegenProgram PartitaCheck PartitaRuntimeBase

@@ -8,7 +8,7 @@
 #include "Command.h"
 #include "Config.h"
 #include "dialects/NN/Export/OutputStream.h"
-#include "runtime/base/ErrorReport.h"
+#include "runtime/text/ErrorReport.h"
 #include "tools/launcher/Jobs/Process.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"

@@ -9,7 +9,7 @@
 #define PARTITA_TOOLS_PARTITA_COMMAND_H
 
 #include "ConfigReader.h"
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 #include "llvm/ADT/STLFunctionalExtras.h"
 #include "llvm/ADT/Twine.h"
 #include "llvm/Support/raw_ostream.h"

@@ -32,6 +32,7 @@
 #include "passes/Plan/Request/PlanWriter.h"
 #include "passes/Plan/Search/Progress.h"
 #include "passes/Verify/ScheduleChecks.h"
+#include "runtime/io/Json.h"
 #include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
@@ -45,7 +46,7 @@
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 using namespace mlir;
 using llvm::formatv;
@@ -322,7 +323,8 @@ bool Compilation::advanceTo(Phase done, Phase last) {
   if (hasPassed && last >= Phase::schedule)
     slowRemarks = slowPaths.describe(module, typicalDevice());
   if (hasPassed && last >= Phase::schedule && pipeline.forGpus)
-    if (std::string huge = describeHugeConvolution(module); !huge.empty())
+    if (std::string huge = advice::describeHugeConvolution(module);
+        !huge.empty())
       say() << "partita: warning: " << huge << '\n';
   // An unfused layer may be why no plan fits.
   if (!hasPassed && pipeline.machine)
@@ -509,14 +511,12 @@ int Compilation::writeProgram() {
   source.extraFiles.push_back({"schedule.mlir", textOf(module)});
   // For --self-check.
   if (const std::optional<cost::Machine> &machine = options.pipeline.machine) {
-    llvm::json::Object links;
+    Json links = Json::object();
     if (double beta = machine->inside.cost.beta; beta > 0)
       links["inside"] = 1 / beta;
     if (double beta = machine->between.cost.beta; beta > 0)
       links["between"] = 1 / beta;
-    source.extraFiles.push_back(
-        {"links.json",
-         formatv("{0}\n", llvm::json::Value(std::move(links))).str()});
+    source.extraFiles.push_back({"links.json", dumpJson(links) + "\n"});
     if (!predictionFile.empty())
       source.extraFiles.push_back({predictionFile, predict(*machine)});
   }

@@ -10,7 +10,7 @@
 
 #include "FurtherShapes.h"
 #include "ModelCommand.h"
-#include "SlowPaths.h"
+#include "tools/reports/Advice/SlowPaths.h"
 
 namespace partita::driver {
 
@@ -76,7 +76,7 @@ private:
   mlir::ModuleOp module;
   FurtherShapes *furtherShapes = nullptr;
   std::string planJson;
-  SlowPaths slowPaths;
+  advice::SlowPaths slowPaths;
 };
 
 } // namespace partita::driver

@@ -9,6 +9,7 @@
 #include "ConfigReader.h"
 #include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "passes/Train/RuleText.h"
+#include "runtime/io/Json.h"
 #include "runtime/io/OutputFile.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
@@ -19,7 +20,6 @@
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FileSystem.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/Path.h"
 #include "llvm/Support/Regex.h"
 #include "llvm/Support/YAMLParser.h"
@@ -477,9 +477,9 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
                      "# partita train --config FILE resumes the run; paths are "
                      "relative to this file.\n# Started by " +
                      frontend::describeVersion() + '\n';
-  if (llvm::json::isUTF8(runDirectory) &&
-      llvm::none_of(runDirectory,
-                    [](unsigned char c) { return std::iscntrl(c); }))
+  if (isUtf8(runDirectory) && llvm::none_of(runDirectory, [](unsigned char c) {
+        return std::iscntrl(c);
+      }))
     text += kOriginLine.str() + runDirectory + '\n';
   auto write = [&](const Option &option, const std::string &key,
                    const Words &values) {
@@ -498,7 +498,7 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
     for (const auto &[name, value] : train.givenOptions) {
       if (name != option.name)
         continue;
-      if (!llvm::json::isUTF8(value))
+      if (!isUtf8(value))
         return llvm::createStringError("the value of " + name +
                                        " is not UTF-8");
       if (!addsUp(option, value))

@@ -9,6 +9,7 @@
 #include "HostOptions.h"
 #include "codegen/Program/LinkFile.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
+#include "runtime/io/Json.h"
 #include "tools/doctor/MemoryReport.h"
 #include "tools/doctor/Models.h"
 #include "tools/doctor/Sanitizer.h"
@@ -22,8 +23,8 @@
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/Path.h"
+#include <nlohmann/json.hpp>
 
 namespace partita::driver {
 
@@ -120,10 +121,8 @@ std::vector<double> Doctor::train(const std::string &name, Words flags) {
     return losses;
   std::string metrics = doctor::contentOf(run + "/metrics.jsonl");
   for (StringRef line : llvm::split(metrics, '\n'))
-    if (auto row = llvm::expectedToOptional(llvm::json::parse(line));
-        row && row->getAsObject())
-      if (std::optional<double> loss = row->getAsObject()->getNumber("loss"))
-        losses.push_back(*loss);
+    if (auto loss = realOf(memberOf(jsonOrNull(line), "loss")))
+      losses.push_back(*loss);
   return losses;
 }
 

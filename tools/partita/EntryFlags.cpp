@@ -7,6 +7,7 @@
 
 #include "EntryFlags.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -162,8 +163,7 @@ void EntryFlags::chooseLeader(StringRef path, frontend::ModelOptions &options) {
   // The command reads the shapes again, and reports their faults then.
   auto bytesOf = [&](const EntryRequest &request) {
     frontend::Context context;
-    ScopedDiagnosticHandler silent(&context,
-                                   [](Diagnostic &) { return success(); });
+    const HideDiagnostics hidden(&context);
     auto [file, own] = sourceOf(request, path, options);
     frontend::Model model = readModel(context, file, own);
     return model.module ? activationBytes(*model.module) : 0;

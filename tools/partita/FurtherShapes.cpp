@@ -8,6 +8,7 @@
 #include "FurtherShapes.h"
 #include "Command.h"
 #include "codegen/Certificate/Certificate.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "dialects/Partita/PartitaDialect.h"
 #include "dialects/SPMD/IR/Entries.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -70,9 +71,7 @@ static double bytesOfSample(ModuleOp imported) {
 static std::string reasonAgainst(MLIRContext *context,
                                  function_ref<LogicalResult()> work) {
   frontend::CapturedDiagnostics errors(context);
-  ScopedDiagnosticHandler errorsOnly(context, [](Diagnostic &each) {
-    return failure(each.getSeverity() == DiagnosticSeverity::Error);
-  });
+  const HideWarnings hidden(context);
   return succeeded(work()) ? "" : errors.reason();
 }
 
@@ -211,9 +210,7 @@ bool printEntries(raw_ostream &os, StringRef prefix, const EntryFlags &flags,
     return true;
   frontend::Context context;
   // The command has given the leader's warnings already.
-  ScopedDiagnosticHandler errorsOnly(&context, [](Diagnostic &each) {
-    return failure(each.getSeverity() == DiagnosticSeverity::Error);
-  });
+  const HideWarnings hidden(&context);
   OwningOpRef<ModuleOp> leader = readModel(context, path, options).module;
   FurtherShapes shapes;
   if (!leader || !shapes.read(flags, path, options, *leader))

@@ -10,11 +10,13 @@
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Analysis/Calibration/MachineShortForm.h"
+#include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "tools/frontend/ThisHost.h"
 #include "tools/launcher/Hosts/Survey.h"
+#include "llvm/ADT/SmallVectorExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 namespace partita::driver {
 
@@ -181,17 +183,17 @@ void describe(const cost::Machine &machine) {
   os << '\n';
 }
 
-llvm::json::Value asJson(const launch::DetectedHost &host) {
-  llvm::json::Array gpus;
+Json asJson(const launch::DetectedHost &host) {
+  Json gpus = Json::array();
   for (const launch::Gpu &gpu : host.facts.gpus)
-    gpus.push_back(llvm::json::Object{{"name", llvm::json::fixUTF8(gpu.name)},
-                                      {"compute_capability", gpu.capability},
-                                      {"memory", gpu.totalBytes},
-                                      {"free_memory", gpu.freeBytes}});
-  return llvm::json::Object{{"name", llvm::json::fixUTF8(host.name)},
-                            {"cores", host.facts.cores},
-                            {"memory", host.facts.memoryBytes},
-                            {"gpus", std::move(gpus)}};
+    gpus.push_back({{"compute_capability", gpu.capability},
+                    {"free_memory", gpu.freeBytes},
+                    {"memory", gpu.totalBytes},
+                    {"name", gpu.name}});
+  return {{"cores", host.facts.cores},
+          {"gpus", std::move(gpus)},
+          {"memory", host.facts.memoryBytes},
+          {"name", host.name}};
 }
 
 int printDetected(const launch::HostList &hosts,
@@ -209,24 +211,27 @@ int printDetected(const launch::HostList &hosts,
     llvm::outs() << survey->machineFile;
     return kSuccess;
   }
-  llvm::json::Array found(llvm::map_range(survey->hosts, asJson));
-  llvm::outs() << llvm::formatv("{0:1}\n", llvm::json::Value(llvm::json::Object{
-                                               {"hosts", std::move(found)}}));
+  llvm::outs() << dumpJson(
+                      {{"hosts", llvm::map_to_vector(survey->hosts, asJson)}},
+                      /*indent=*/1)
+               << '\n';
   return kSuccess;
 }
 
-llvm::json::Value summaryOf(const cost::Machine &machine) {
-  llvm::json::Array groups;
-  for (const cost::DeviceGroup &group : machine.groups)
-    groups.push_back(llvm::json::Object{
-        {"kind", llvm::json::fixUTF8(group.kind.name)},
-        {"type", group.kind.type.transform(
-                     [](auto type) { return cost::nameOf(type); })},
-        {"capability", cost::computeCapabilityOf(group.kind)},
-        {"devices", group.size()}});
-  llvm::json::Object summary{{"name", llvm::json::fixUTF8(machine.name)},
-                             {"nodes", machine.nodes()},
-                             {"groups", std::move(groups)}};
+Json summaryOf(const cost::Machine &machine) {
+  Json groups = Json::array();
+  for (const cost::DeviceGroup &group : machine.groups) {
+    const cost::DeviceKind &kind = group.kind;
+    groups.push_back(
+        {{"capability", cost::computeCapabilityOf(kind)},
+         {"devices", group.size()},
+         {"kind", kind.name},
+         {"type",
+          kind.type ? Json(std::string(cost::nameOf(*kind.type))) : Json()}});
+  }
+  Json summary = {{"groups", std::move(groups)},
+                  {"name", machine.name},
+                  {"nodes", machine.nodes()}};
   if (machine.price() > 0)
     summary["price"] = machine.price();
   return summary;
@@ -311,10 +316,10 @@ int runMachines(const Words &words) {
   if (!machines)
     return fail(toString(machines.takeError()));
   if (printsJson) {
-    llvm::json::Array all(llvm::map_range(*machines, summaryOf));
-    llvm::outs() << llvm::formatv(
-        "{0:1}\n",
-        llvm::json::Value(llvm::json::Object{{"machines", std::move(all)}}));
+    llvm::outs() << dumpJson({{"machines",
+                               llvm::map_to_vector(*machines, summaryOf)}},
+                             /*indent=*/1)
+                 << '\n';
     return kSuccess;
   }
   for (const cost::Machine &machine : *machines)

@@ -9,6 +9,7 @@
 #include "AttentionAdvice.h"
 #include "StoredFlags.h"
 #include "codegen/Program/LinkedLibraries.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "dialects/Partita/PartitaDialect.h"
 #include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "passes/Analysis/Cost/PlannedCudnn.h"
@@ -222,8 +223,7 @@ void ModelCommand::settleAttention() {
     return;
   // The command reads the model again, and reports its faults then.
   frontend::Context context;
-  ScopedDiagnosticHandler silent(&context,
-                                 [](Diagnostic &) { return success(); });
+  const HideDiagnostics hidden(&context);
   frontend::ModelOptions copy = options;
   const frontend::Model model = readModel(context, operands[0], copy);
   if (!model.module)

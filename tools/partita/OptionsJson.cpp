@@ -8,11 +8,10 @@
 #include "OptionsJson.h"
 #include "Config.h"
 #include "Join.h"
+#include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
-#include "llvm/Support/Format.h"
-#include "llvm/Support/JSON.h"
-#include "llvm/Support/Regex.h"
+#include <nlohmann/json.hpp>
 
 using llvm::StringRef;
 
@@ -22,30 +21,38 @@ namespace {
 
 using Option = CommandLine::Option;
 
-/// A path may have bytes that are not UTF-8. They become lone surrogates, as in
-/// Python's names of files.
-void printString(llvm::json::OStream &json, StringRef text) {
-  if (llvm::json::isUTF8(text))
-    return json.value(text);
-  json.rawValue([&](llvm::raw_ostream &os) {
-    os << '"';
-    for (unsigned char byte : text)
-      os << llvm::format("\\u%04x", byte < 0x80 ? byte : 0xdc00 + byte);
-    os << '"';
-  });
+/// A path may have bytes that are not UTF-8. Python's names of files have the
+/// lone surrogate U+DCxx for the byte xx, which no library writes. So the byte
+/// becomes U+10FCxx, of the last private plane, whose escape ends in that
+/// surrogate, and `withLoneSurrogates` drops the escape's first half.
+Json textAsJson(const std::string &text) {
+  if (isUtf8(text))
+    return text;
+  std::string marked;
+  for (unsigned char byte : text)
+    marked += byte < 0x80 ? std::string(1, char(byte))
+                          : std::string{'\xf4', '\x8f', char(0xb0 | byte >> 6),
+                                        char(0x80 | (byte & 63))};
+  return marked;
 }
 
-void printString(llvm::json::OStream &json, StringRef key, StringRef text) {
-  json.attributeBegin(key);
-  printString(json, text);
-  json.attributeEnd();
+std::string withLoneSurrogates(const Json &json) {
+  const std::string whole = json.dump(/*indent=*/1, ' ', /*ensure_ascii=*/true,
+                                      Json::error_handler_t::replace);
+  std::string text;
+  for (StringRef rest = whole; !rest.empty();) {
+    rest.consume_front("\\udbff");
+    const StringRef next = rest.take_front(rest.starts_with('\\') ? 2 : 1);
+    text += next;
+    rest = rest.drop_front(next.size());
+  }
+  return text;
 }
 
-/// Prints a value such that a config file with it gives the same again.
-void printGiven(llvm::json::OStream &json, const Option &option,
-                const std::string &text) {
+/// Returns a value such that a config file with it gives the same again.
+Json givenAsJson(const Option &option, const std::string &text) {
   if (text.empty() && mayLackValue(option))
-    return json.value(true);
+    return true;
   StringRef digits = StringRef(text).ltrim();
   digits.consume_front("+");
   int64_t number = 0;
@@ -53,76 +60,66 @@ void printGiven(llvm::json::OStream &json, const Option &option,
   if (option.pathOf(text) == CommandLine::Path::none &&
       !digits.getAsInteger(10, number) &&
       (takesInteger(option) || std::to_string(number) == text))
-    return json.value(number);
-  printString(json, text);
+    return number;
+  return textAsJson(text);
 }
 
-void printOption(llvm::json::OStream &json, const Command &line,
-                 const Option &option) {
-  json.attribute("name", option.name);
-  json.attribute("takes", option.value);
-  json.attribute("group", option.group->name);
-  json.attribute("mathematical", option.group->identifiesRun);
+Json optionAsJson(const Command &line, const Option &option) {
+  Json json = {{"name", option.name},
+               {"takes", option.value},
+               {"group", option.group->name},
+               {"mathematical", option.group->identifiesRun}};
   Words texts;
   for (const auto &[name, text] : line.givenOptions)
     if (name == option.name)
       texts.push_back(text);
-  if (texts.empty() && !llvm::is_contained(line.switchedOff, option.name))
-    return;
-  json.attributeBegin("value");
-  if (texts.empty())
-    json.value(false);
-  else if (!addsUp(option, texts.back()))
-    printGiven(json, option, texts.back());
-  else
-    json.array([&] {
-      for (const std::string &text : texts)
-        printString(json, text);
-    });
-  json.attributeEnd();
+  if (texts.empty()) {
+    if (llvm::is_contained(line.switchedOff, option.name))
+      json["value"] = false;
+  } else if (!addsUp(option, texts.back())) {
+    json["value"] = givenAsJson(option, texts.back());
+  } else {
+    for (const std::string &text : texts)
+      json["value"].push_back(textAsJson(text));
+  }
+  return json;
 }
 
-/// Prints the null, boolean or number that a value spells, or else its text.
-void printMeaning(llvm::json::OStream &json, const ConfigValue &value) {
+/// Returns the null, boolean or number that a value spells, or else its text.
+Json meaningOf(const ConfigValue &value) {
   if (!value.isPlain)
-    return printString(json, value.text);
+    return textAsJson(value.text);
   std::string plain = StringRef(withoutTypography(value.text)).trim().str();
   std::string hint;
-  static const llvm::Regex kJsonNumber(
-      "^-?(0|[1-9][0-9]*)(\\.[0-9]+)?([eE][-+]?[0-9]+)?$");
   if (isNull(plain))
-    json.value(nullptr);
-  else if (std::optional<bool> isOn = booleanOf(plain))
-    json.value(*isOn);
-  else if (kJsonNumber.match(plain))
-    json.rawValue(plain);
-  else if (std::optional<int64_t> number = parseWholeNumber(plain, hint))
-    json.value(*number);
-  else
-    printString(json, unquoted(plain).value_or(plain));
+    return nullptr;
+  if (std::optional<bool> isOn = booleanOf(plain))
+    return *isOn;
+  if (Json number = jsonOrNull(plain); number.is_number())
+    return number;
+  if (std::optional<int64_t> number = parseWholeNumber(plain, hint))
+    return *number;
+  return textAsJson(unquoted(plain).value_or(plain));
 }
 
-void printCallersEntry(llvm::json::OStream &json, const ConfigEntry &entry) {
+Json callersEntryAsJson(const ConfigEntry &entry) {
   using Shape = ConfigEntry::Shape;
-  printString(json, "key", entry.key);
-  printString(json, "place", entry.place);
-  json.attribute("shape", entry.shape == Shape::scalar ? "scalar"
-                          : entry.shape == Shape::list ? "list"
-                                                       : "mapping");
-  json.attributeArray("values", [&] {
-    for (const ConfigValue &value : entry.values)
-      json.object([&] {
-        if (entry.shape == Shape::mapping)
-          printString(json, "key", value.key);
-        std::optional<std::string> inner =
-            value.isPlain ? unquoted(withoutTypography(value.text))
-                          : std::nullopt;
-        printString(json, "text", inner.value_or(value.text));
-        json.attributeBegin("value");
-        printMeaning(json, value);
-        json.attributeEnd();
-      });
-  });
+  Json values = Json::array();
+  for (const ConfigValue &value : entry.values) {
+    Json &json = values.emplace_back();
+    if (entry.shape == Shape::mapping)
+      json["key"] = textAsJson(value.key);
+    std::optional<std::string> inner =
+        value.isPlain ? unquoted(withoutTypography(value.text)) : std::nullopt;
+    json["text"] = textAsJson(inner.value_or(value.text));
+    json["value"] = meaningOf(value);
+  }
+  return {{"key", textAsJson(entry.key)},
+          {"place", textAsJson(entry.place)},
+          {"shape", entry.shape == Shape::scalar ? "scalar"
+                    : entry.shape == Shape::list ? "list"
+                                                 : "mapping"},
+          {"values", std::move(values)}};
 }
 
 } // namespace
@@ -133,31 +130,23 @@ int printOptions(Command &line, const Words &words,
   if (!outcome.output.empty())
     outcome.error = "--print-options and --help exclude each other";
   std::string conflict = outcome.error.empty() ? findConflict() : "";
-  llvm::json::OStream json(llvm::outs(), /*IndentSize=*/1);
-  json.object([&] {
-    if (!outcome.error.empty())
-      printString(json, "error", outcome.error);
-    if (!conflict.empty())
-      printString(json, "conflict", conflict);
-    StringRef first = words.empty() ? "" : StringRef(words[0]).split('=').first;
-    if (first.starts_with("-") && !line.find(first.str()))
-      json.attribute("meant", line.suggest(first.str()));
-    json.attributeArray("options", [&] {
-      for (const Option &option : line.allOptions())
-        if (option.set && !option.help.empty())
-          json.object([&] { printOption(json, line, option); });
-    });
-    if (std::optional<Launch> launch = findCopies())
-      json.attributeObject("copies", [&] {
-        json.attribute("rank", launch->rank);
-        json.attribute("size", launch->size);
-      });
-    json.attributeArray("caller", [&] {
-      for (const ConfigEntry &entry : line.callersEntries)
-        json.object([&] { printCallersEntry(json, entry); });
-    });
-  });
-  llvm::outs() << '\n';
+  Json json;
+  if (!outcome.error.empty())
+    json["error"] = textAsJson(outcome.error);
+  if (!conflict.empty())
+    json["conflict"] = textAsJson(conflict);
+  StringRef first = words.empty() ? "" : StringRef(words[0]).split('=').first;
+  if (first.starts_with("-") && !line.find(first.str()))
+    json["meant"] = line.suggest(first.str());
+  for (const Option &option : line.allOptions())
+    if (option.set && !option.help.empty())
+      json["options"].push_back(optionAsJson(line, option));
+  if (std::optional<Launch> launch = findCopies())
+    json["copies"] = {{"rank", launch->rank}, {"size", launch->size}};
+  json["caller"] = Json::array();
+  for (const ConfigEntry &entry : line.callersEntries)
+    json["caller"].push_back(callersEntryAsJson(entry));
+  llvm::outs() << withLoneSurrogates(json) << '\n';
   return outcome.error.empty() && conflict.empty() ? kSuccess : kUsage;
 }
 

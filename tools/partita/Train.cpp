@@ -15,6 +15,7 @@
 #include "Results.h"
 #include "codegen/Program/FileDigests.h"
 #include "dialects/NN/IR/AbsentValues.h"
+#include "runtime/io/Json.h"
 #include "tools/launcher/Rendezvous/Copies.h"
 #include "tools/launcher/Run/NetworkConsent.h"
 #include "tools/launcher/Run/OpenChoices.h"
@@ -22,7 +23,7 @@
 #include "tools/launcher/Run/Training.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 namespace partita::driver {
 
@@ -243,9 +244,7 @@ int printNetwork(Command &line, const Words &words, Compilation &compiler,
   llvm::Expected<std::string> refusal = launch::foreseeNetwork(training);
   if (!refusal)
     return fail(toString(refusal.takeError()));
-  llvm::outs() << llvm::formatv(
-      "{0:1}\n", llvm::json::Value(llvm::json::Object{
-                     {"refusal", llvm::json::fixUTF8(*refusal)}}));
+  llvm::outs() << dumpJson({{"refusal", *refusal}}, /*indent=*/1) << '\n';
   return kSuccess;
 }
 
@@ -269,19 +268,15 @@ int printGpus(Command &line, llvm::ArrayRef<std::string> words,
       launch::foreseeGpus(training, caller);
   if (!found)
     return fail(toString(found.takeError()));
-  llvm::json::Array gpus, notes;
+  Json gpus = Json::array();
   for (const launch::Gpu &gpu : found->gpus)
-    gpus.push_back(llvm::json::Object{
-        {"compute_capability", gpu.capability},
-        {"exclusive", gpu.mode == launch::Gpu::Mode::exclusive}});
-  for (const std::string &note : found->verdict.notes)
-    notes.push_back(llvm::json::fixUTF8(note));
-  llvm::json::Value answer = llvm::json::Object{
-      {"gpus", std::move(gpus)},
-      {"refusal", llvm::json::fixUTF8(found->verdict.refusal)},
-      {"can_build", found->verdict.canBuild},
-      {"notes", std::move(notes)}};
-  llvm::outs() << llvm::formatv("{0:1}\n", answer);
+    gpus.push_back({{"compute_capability", gpu.capability},
+                    {"exclusive", gpu.mode == launch::Gpu::Mode::exclusive}});
+  const Json answer = {{"can_build", found->verdict.canBuild},
+                       {"gpus", std::move(gpus)},
+                       {"notes", found->verdict.notes},
+                       {"refusal", found->verdict.refusal}};
+  llvm::outs() << dumpJson(answer, /*indent=*/1) << '\n';
   return kSuccess;
 }
 

@@ -4,6 +4,8 @@ add_subdirectory(Published)
 
 # What simulation says about a step, a plan or many machines, as reports.
 partita_add_library(PartitaSimulationReports
+  Advice/SlowPaths.cpp
+  Advice/UnfusedLayers.cpp
   Plans/Explainer.cpp
   Plans/LayerReport.cpp
   Plans/OtherMachines.cpp

@@ -11,6 +11,7 @@
 #include "dialects/NN/Import/LossFile.h"
 #include "dialects/NN/Import/Remedies.h"
 #include "dialects/NN/Import/Roles/NewHead.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 
 using namespace llvm;
 using namespace mlir;
@@ -120,8 +121,7 @@ OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
                                  ImportReport &report) {
   std::optional<Remedy> remedy;
   auto search = [&](const Graph &graph, bool isImported) {
-    ScopedDiagnosticHandler silent(&context,
-                                   [](Diagnostic &) { return success(); });
+    const HideDiagnostics hidden(&context);
     auto again = [&](const ImportOptions &other, ImportReport &own) {
       return importOnce(context, path, other, own);
     };

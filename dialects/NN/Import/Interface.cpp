@@ -16,9 +16,10 @@
 #include "dialects/NN/Import/Operators/Expr.h"
 #include "runtime/io/TrainingNotes.h"
 
+#include "runtime/io/Json.h"
 #include "llvm/ADT/SetVector.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 using namespace llvm;
 using namespace mlir;
@@ -155,10 +156,10 @@ void Importer::recordOpenAxes(ArrayRef<const onnx::ValueInfoProto *> outputs,
   // A graph that has taken another batch without any change takes all.
   bool opensBatch = lessons.targets && lessons.targets->empty();
   int64_t ownBatch = data.tracedBatch > 0 ? data.tracedBatch : data.batch;
-  llvm::json::Object open;
+  Json open = Json::object();
   auto record = [&](const onnx::ValueInfoProto &value, ArrayRef<int64_t> axes) {
-    if (llvm::json::isUTF8(value.name()))
-      open[value.name()] = llvm::json::Array(axes);
+    if (isUtf8(value.name()))
+      open[value.name()] = axes.vec();
   };
   for (const DataInput &input : data.inputs) {
     Shape axes(input.overruledAxes);
@@ -196,8 +197,7 @@ void Importer::recordOpenAxes(ArrayRef<const onnx::ValueInfoProto *> outputs,
     }
     record(*output, axes);
   }
-  addSetting(*module, kOpenAxesNote,
-             formatv("{0}", llvm::json::Value(std::move(open))).str());
+  addSetting(*module, kOpenAxesNote, dumpJson(open));
   reporter.finding(
       "--shape overrules declared sizes, which the trained file leaves open");
 }

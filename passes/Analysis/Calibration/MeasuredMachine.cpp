@@ -7,11 +7,12 @@
 
 #include "passes/Analysis/Calibration/MeasuredMachine.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "runtime/io/Json.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/JSON.h"
 #include <cmath>
 #include <map>
+#include <nlohmann/json.hpp>
 #include <numeric>
 
 namespace partita::cost {
@@ -122,24 +123,29 @@ void regroup(llvm::ArrayRef<Member> members, Machine &machine) {
   }
 }
 
-LinkKind profiledLink(const llvm::json::Object *link, Sharing sharing) {
-  if (!link)
+double numberOr(const Json &object, std::string_view key, double fallback) {
+  return realOf(memberOf(object, key)).value_or(fallback);
+}
+
+int64_t integerOr(const Json &object, std::string_view key, int64_t fallback) {
+  return integerOf(memberOf(object, key)).value_or(fallback);
+}
+
+LinkKind profiledLink(const Json &link, Sharing sharing) {
+  if (!link.is_object())
     return {};
   return {"measured",
-          {link->getNumber("latency").value_or(0),
-           1 / link->getNumber("bandwidth").value_or(1)},
+          {numberOr(link, "latency", 0), 1 / numberOr(link, "bandwidth", 1)},
           "measured",
           sharing};
 }
 
 /// The objects in an array of `parent`.
-std::vector<const llvm::json::Object *>
-objectsOf(const llvm::json::Object &parent, StringRef key) {
-  std::vector<const llvm::json::Object *> objects;
-  if (const llvm::json::Array *array = parent.getArray(key))
-    for (const llvm::json::Value &value : *array)
-      if (const llvm::json::Object *object = value.getAsObject())
-        objects.push_back(object);
+std::vector<Json> objectsOf(const Json &parent, std::string_view key) {
+  std::vector<Json> objects;
+  if (const Json &array = memberOf(parent, key); array.is_array())
+    llvm::copy_if(array, std::back_inserter(objects),
+                  std::mem_fn(&Json::is_object));
   return objects;
 }
 
@@ -148,36 +154,33 @@ objectsOf(const llvm::json::Object &parent, StringRef key) {
 std::optional<Machine> profiledMachine(StringRef json, DeviceType type,
                                        StringRef workload,
                                        PassEstimate estimate) {
-  auto parsed = llvm::expectedToOptional(llvm::json::parse(json));
-  const llvm::json::Object *all = parsed ? parsed->getAsObject() : nullptr;
-  if (!all)
-    return std::nullopt;
+  const Json all = jsonOrNull(json);
   std::vector<Member> members;
-  for (const llvm::json::Object *rank : objectsOf(*all, "ranks")) {
+  for (const Json &rank : objectsOf(all, "ranks")) {
     Member &member = members.emplace_back();
     DeviceGroup &group = member.group;
-    group.kind.name = rank->getString("device").value_or("").str();
-    group.kind.memory = rank->getNumber("memory").value_or(0);
-    group.cores = group.threads = rank->getInteger("threads").value_or(0);
-    group.hostLink = rank->getNumber("host_link").value_or(0);
+    group.kind.name = stringOrEmpty(memberOf(rank, "device"));
+    group.kind.memory = numberOr(rank, "memory", 0);
+    group.cores = group.threads = integerOr(rank, "threads", 0);
+    group.hostLink = numberOr(rank, "host_link", 0);
     group.profile.model = workload.str();
-    for (const llvm::json::Object *time : objectsOf(*rank, "times"))
-      group.profile.points.push_back({time->getInteger("samples").value_or(1),
-                                      time->getNumber("seconds").value_or(0)});
+    for (const Json &time : objectsOf(rank, "times"))
+      group.profile.points.push_back(
+          {integerOr(time, "samples", 1), numberOr(time, "seconds", 0)});
     if (group.profile.points.empty())
       return std::nullopt;
     // Fewer samples take longer only by noise.
     double longest = INFINITY;
     for (StepProfile::Point &point : llvm::reverse(group.profile.points))
       longest = point.seconds = std::min(point.seconds, longest);
-    member.node = rank->getInteger("node").value_or(0);
+    member.node = integerOr(rank, "node", 0);
     member.family = group.kind.name + " " + std::to_string(group.threads);
   }
   if (members.empty())
     return std::nullopt;
   Machine machine;
-  machine.inside = profiledLink(all->getObject("inside"), Sharing::device);
-  machine.between = profiledLink(all->getObject("between"), Sharing::node);
+  machine.inside = profiledLink(memberOf(all, "inside"), Sharing::device);
+  machine.between = profiledLink(memberOf(all, "between"), Sharing::node);
   regroup(members, machine);
   for (DeviceGroup &group : machine.groups) {
     const DeviceKind *preset =
@@ -205,26 +208,25 @@ llvm::Expected<RunSpeeds> readSpeeds(StringRef metrics) {
   for (StringRef line : llvm::split(metrics, '\n')) {
     if (!line.contains("\"ranks\""))
       continue;
-    auto parsed = llvm::expectedToOptional(llvm::json::parse(line));
-    const llvm::json::Object *end = parsed ? parsed->getAsObject() : nullptr;
-    if (!end || objectsOf(*end, "ranks").empty())
+    const Json end = jsonOrNull(line);
+    if (objectsOf(end, "ranks").empty())
       continue;
-    speeds.arenaBytes = end->getNumber("planned_arena_bytes").value_or(0);
+    speeds.arenaBytes = numberOr(end, "planned_arena_bytes", 0);
     for (auto &[device, rank] : latest)
       rank.isFromEarlierStart = true;
-    for (const llvm::json::Object *rank : objectsOf(*end, "ranks")) {
+    for (const Json &rank : objectsOf(end, "ranks")) {
       constexpr int64_t kMostDevices = 1 << 20;
-      int64_t device = rank->getInteger("device").value_or(-1);
-      double trips = rank->getNumber("micro_steps").value_or(0);
-      double samples = rank->getNumber("samples").value_or(-1);
-      double seconds = rank->getNumber("compute_seconds").value_or(-1);
+      int64_t device = integerOr(rank, "device", -1);
+      double trips = numberOr(rank, "micro_steps", 0);
+      double samples = numberOr(rank, "samples", -1);
+      double seconds = numberOr(rank, "compute_seconds", -1);
       if (device < 0 || device >= kMostDevices || trips < 1 || samples < 0 ||
           samples > INT32_MAX || seconds < 0 || seconds > 1e9)
         return llvm::createStringError(
             "an entry of 'ranks' lacks a valid 'device', 'samples', "
             "'micro_steps' or 'compute_seconds'");
       if (samples > 0 && seconds > 0)
-        latest[device] = {device, rank->getString("host").value_or("").str(),
+        latest[device] = {device, stringOrEmpty(memberOf(rank, "host")),
                           samples / trips, seconds / trips};
     }
   }

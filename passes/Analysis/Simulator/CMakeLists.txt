@@ -15,6 +15,7 @@ partita_add_library(PartitaSimulator
   Simulator.cpp
   SteadyState.cpp
   StepSketch.cpp
+  TraceEvents.cpp
   Waiting.cpp
   WhatIf.cpp
-  LINK PartitaCost PartitaLayouts)
+  LINK PartitaCost PartitaLayouts PartitaRuntimeIO)

@@ -14,7 +14,7 @@
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "passes/Analysis/Cost/OpCost.h"
 #include "passes/Analysis/Simulator/Cohorts.h"
-#include "runtime/base/MixCodes.h"
+#include "runtime/io/MixCodes.h"
 #include <cmath>
 
 using namespace mlir;

@@ -8,9 +8,9 @@
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "dialects/Dist/IR/OuterStep.h"
 #include "passes/Analysis/Simulator/MeanStep.h"
+#include "passes/Analysis/Simulator/TraceEvents.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringMap.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/raw_ostream.h"
 #include <algorithm>
 #include <cmath>
@@ -171,57 +171,34 @@ Simulation simulate(const std::vector<SimClass> &classes) {
   return result;
 }
 
+static void printTrace(const std::vector<SimClass> &classes,
+                       const Simulation &simulation, llvm::raw_ostream &os) {
+  constexpr const char *kLanes[] = {"compute", "comm", "compute waits for comm",
+                                    "upload", "download"};
+  TraceEvents events(os);
+  for (auto [i, program] : llvm::enumerate(classes)) {
+    events.nameProcess(
+        int64_t(i),
+        "class " + program.name + " (" + std::to_string(program.ranks) +
+            (program.ranks == 1 ? " rank" : " ranks") + "), simulated");
+    bool copies =
+        i < simulation.copies.size() && simulation.copies[i].bytes() > 0;
+    for (int lane = 0; lane < (copies ? 5 : 3); ++lane)
+      events.nameLane(int64_t(i), lane, kLanes[lane]);
+  }
+  for (const SimSpan &span : simulation.spans)
+    if (!span.isMean)
+      events.addSpan(int64_t(span.inClass), int64_t(span.lane), span.name,
+                     span.begin, span.end - span.begin,
+                     {span.section, span.layer, span.bytes});
+}
+
 std::string traceOf(const std::vector<SimClass> &classes,
                     const Simulation &simulation) {
   std::string text;
-  llvm::raw_string_ostream stream(text);
-  llvm::json::OStream json(stream);
-  constexpr const char *kLanes[] = {"compute", "comm", "compute waits for comm",
-                                    "upload", "download"};
-  json.object([&] {
-    json.attribute("displayTimeUnit", "ms");
-    json.attributeArray("traceEvents", [&] {
-      auto name = [&](const char *what, size_t pid, size_t tid,
-                      const std::string &text) {
-        json.object([&] {
-          json.attribute("ph", "M");
-          json.attribute("name", what);
-          json.attribute("pid", int64_t(pid));
-          json.attribute("tid", int64_t(tid));
-          json.attributeObject("args", [&] { json.attribute("name", text); });
-        });
-      };
-      for (auto [i, program] : llvm::enumerate(classes)) {
-        name("process_name", i, 0,
-             "class " + program.name + " (" + std::to_string(program.ranks) +
-                 (program.ranks == 1 ? " rank" : " ranks") + "), simulated");
-        bool copies =
-            i < simulation.copies.size() && simulation.copies[i].bytes() > 0;
-        for (size_t lane = 0; lane < (copies ? 5u : 3u); ++lane)
-          name("thread_name", i, lane, kLanes[lane]);
-      }
-      auto isDrawn = [](const SimSpan &span) { return !span.isMean; };
-      for (const SimSpan &span :
-           llvm::make_filter_range(simulation.spans, isDrawn))
-        json.object([&] {
-          json.attribute("ph", "X");
-          json.attribute("name", span.name);
-          json.attribute("pid", int64_t(span.inClass));
-          json.attribute("tid", int64_t(span.lane));
-          json.attribute("ts", 1e6 * span.begin);
-          json.attribute("dur", 1e6 * (span.end - span.begin));
-          json.attributeObject("args", [&] {
-            if (!span.section.empty())
-              json.attribute("phase", span.section);
-            if (!span.layer.empty())
-              json.attribute("layer", span.layer);
-            if (span.bytes > 0)
-              json.attribute("bytes", int64_t(span.bytes));
-          });
-        });
-    });
-  });
-  return text + "\n";
+  llvm::raw_string_ostream os(text);
+  printTrace(classes, simulation, os);
+  return text;
 }
 
 } // namespace partita::cost

@@ -15,7 +15,7 @@
 #define PARTITA_PASSES_PLAN_REQUEST_OPTIONBINDER_H
 
 #include "passes/Plan/Request/Choices.h"
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 

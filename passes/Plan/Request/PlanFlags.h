@@ -9,7 +9,7 @@
 #define PARTITA_PASSES_PLAN_REQUEST_PLANFLAGS_H
 
 #include "passes/Plan/Request/PlanRequest.h"
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 
 namespace partita::plan {
 

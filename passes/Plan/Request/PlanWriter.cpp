@@ -10,9 +10,10 @@
 #include "passes/Plan/Request/LayerSplits.h"
 #include "passes/Simplify/KeptLayers.h"
 #include "passes/Simplify/Rewrites.h"
+#include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/JSON.h"
+#include <nlohmann/json.hpp>
 
 using namespace mlir;
 
@@ -26,14 +27,14 @@ struct Annotations {
 
 struct Setting {
   StringRef key;
-  llvm::json::Value value;
+  Json value;
   /// False if a plan file leaves the key out.
   bool isWritten = false;
 };
 } // namespace
 
 static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
-  auto optional = [](StringRef key, bool isDecided, llvm::json::Value value) {
+  auto optional = [](StringRef key, bool isDecided, Json value) {
     return Setting{key, isDecided ? std::move(value) : "", isDecided};
   };
   GossipChoice replicas = plan.gossip.value_or(GossipChoice());
@@ -54,19 +55,19 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
                replicas.method->printForPlan(replicas)),
       {"mix_every", std::max<int64_t>(plan.mixEvery, 1),
        plan.mixEvery > 1 || plan.period() != plan.mixing().defaultPeriod},
-      optional("mix_delay", outer.delay.has_value(), outer.delay),
-      optional("mix_bits", outer.bits.has_value(), outer.bits),
-      optional("outer_lr", outer.lr.has_value(), outer.lr),
+      optional("mix_delay", outer.delay.has_value(), outer.delay.value_or(0)),
+      optional("mix_bits", outer.bits.has_value(), outer.bits.value_or(0)),
+      optional("outer_lr", outer.lr.has_value(), outer.lr.value_or(0)),
       optional("outer_momentum", outer.momentum.has_value(),
                outer.momentum == dist::OuterChoice::kAutomatic
                    ? "auto"
-                   : llvm::json::Value(outer.momentum)),
+                   : Json(outer.momentum.value_or(0))),
       optional("recompute", !plan.recompute.empty(), plan.recompute),
       optional("offload", !plan.offload.empty(), plan.offload),
       optional("device_budgets", !plan.deviceBudgets.empty(),
                plan.deviceBudgets),
       optional("row_slice", plan.rowSlice != 0,
-               plan.rowSlice > 0 ? llvm::json::Value(plan.rowSlice) : "off"),
+               plan.rowSlice > 0 ? Json(plan.rowSlice) : "off"),
       optional("devices", !plan.devices.empty(), plan.devices),
       optional("pipeline", pipeline.stages > 0, pipeline.stages),
       optional("first_layers", !pipeline.firstLayers.empty(),
@@ -74,22 +75,23 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
       optional("stage", !rules.empty(), rules),
       optional("pipeline_placement",
                pipeline.style || !pipeline.placement.empty(),
-               pipeline.style ? llvm::json::Value(spellingOf(*pipeline.style))
-                              : llvm::json::Value(pipeline.placement)),
+               pipeline.style ? Json(std::string(spellingOf(*pipeline.style)))
+                              : Json(pipeline.placement)),
       optional("pipeline_widths", !pipeline.widths.empty(), pipeline.widths),
       optional("pipeline_schedule", pipeline.order.has_value(),
-               spellingOf(pipeline.order.value_or(dist::PipelineOrder()))),
+               std::string(
+                   spellingOf(pipeline.order.value_or(dist::PipelineOrder())))),
       optional("pipeline_warmup", pipeline.warmup > 0, pipeline.warmup)};
 }
 
-static std::string textOf(const llvm::json::Value &value) {
-  if (const llvm::json::Array *list = value.getAsArray())
-    return llvm::join(llvm::map_range(*list, textOf),
-                      list->front().getAsString() ? " " : ",");
-  if (std::optional<int64_t> integer = value.getAsInteger())
+static std::string textOf(const Json &value) {
+  if (value.is_array())
+    return llvm::join(llvm::map_range(value, textOf),
+                      value.front().is_string() ? " " : ",");
+  if (std::optional<int64_t> integer = integerOf(value))
     return std::to_string(*integer);
-  std::optional<StringRef> text = value.getAsString();
-  return text ? text->str() : formatShortest(*value.getAsNumber());
+  return value.is_string() ? value.get<std::string>()
+                           : formatShortest(value.get<double>());
 }
 
 SmallVector<std::pair<StringRef, std::string>>
@@ -101,54 +103,41 @@ describeSettings(const dist::PlanSettings &settings) {
 }
 
 static std::string writePlan(const Plan &plan, const Annotations *notes) {
-  std::string text;
-  llvm::raw_string_ostream os(text);
-  llvm::json::OStream json(os, /*IndentSize=*/2);
-  json.objectBegin();
-  json.attribute("version", 1);
-  if (!plan.grid.axes.empty())
-    json.attributeObject("grid", [&] {
-      for (const auto &[axis, size] : plan.grid.axes)
-        json.attribute(axis, size);
-    });
+  Json json = {{"version", 1}};
+  for (const auto &[axis, size] : plan.grid.axes)
+    json["grid"][axis] = size;
   if (plan.grid.axes.size() > 1)
-    json.attribute("axis_order",
-                   llvm::json::Array(llvm::make_first_range(plan.grid.axes)));
+    json["axis_order"] =
+        llvm::to_vector(llvm::make_first_range(plan.grid.axes));
   for (const Setting &setting : listSettings(plan))
-    if (setting.isWritten) {
-      json.attributeBegin(setting.key);
-      // LLVM would print 0.7 with all its 17 digits.
-      if (setting.value.kind() == llvm::json::Value::Number)
-        json.rawValue(textOf(setting.value));
-      else
-        json.value(setting.value);
-      json.attributeEnd();
-    }
+    if (setting.isWritten)
+      json[setting.key.str()] = setting.value;
   if (plan.hasExactBuckets)
-    json.attribute("exact_buckets", true);
+    json["exact_buckets"] = true;
   if (notes && notes->semantics)
-    json.attribute("semantics", notes->semantics.getValue());
+    json["semantics"] = notes->semantics.str();
   if (!plan.rewrites.empty())
-    json.attribute("rewrites", plan.rewrites);
-  json.attributeObject("layers", [&] {
-    for (const PlanLayer &layer : plan.layers)
-      json.attributeObject(layer.name, [&] {
-        if (!layer.op.empty())
-          json.attribute("op", layer.op);
-        json.attribute("split", printSplit(layer.items));
-      });
-  });
-  json.attributeObject("parameters", [&] {
-    for (const PlanParameter &parameter : plan.parameters)
-      json.attributeObject(parameter.name, [&] {
-        if (const std::optional<SyncChoice> &sync = parameter.sync)
-          json.attribute("sync", syncText(*sync));
-        if (notes)
-          json.attribute("axes", parameter.axes);
-      });
-  });
-  json.objectEnd();
-  return text + "\n";
+    json["rewrites"] = plan.rewrites;
+  // A search for each name would take quadratic time.
+  Json::object_t layers, parameters;
+  for (const PlanLayer &layer : plan.layers) {
+    Json entry;
+    if (!layer.op.empty())
+      entry["op"] = layer.op;
+    entry["split"] = printSplit(layer.items);
+    layers.emplace_back(layer.name, std::move(entry));
+  }
+  for (const PlanParameter &parameter : plan.parameters) {
+    Json entry = Json::object();
+    if (const std::optional<SyncChoice> &sync = parameter.sync)
+      entry["sync"] = syncText(*sync);
+    if (notes)
+      entry["axes"] = parameter.axes;
+    parameters.emplace_back(parameter.name, std::move(entry));
+  }
+  json["layers"] = std::move(layers);
+  json["parameters"] = std::move(parameters);
+  return dumpJson(json, /*indent=*/2) + "\n";
 }
 
 std::string planAsJson(const Plan &plan) { return writePlan(plan, nullptr); }

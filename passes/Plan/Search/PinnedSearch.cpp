@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/PinnedSearch.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "passes/Plan/Apply/ApplyPlan.h"
 #include "passes/Plan/Request/Pins.h"
 #include "passes/Plan/Search/Lowered.h"
@@ -102,7 +103,7 @@ static void fixGridOfRules(SearchOptions &options, const plan::Plan *unpinned) {
 
 void dropObeyedRules(ModuleOp trained, SearchOptions &options) {
   // The attempt that counts reports whatever is wrong with the options.
-  ScopedDiagnosticHandler ignore(trained.getContext(), [](Diagnostic &) {});
+  const HideDiagnostics hidden(trained.getContext());
   // Each attempt plans the whole model, so only the last few rules are tried
   // alone. The others are tried all at once, and by bisection if that fails.
   constexpr size_t kTriedAlone = 4;

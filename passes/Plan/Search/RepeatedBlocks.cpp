@@ -8,6 +8,7 @@
 #include "passes/Plan/Search/RepeatedBlocks.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "mlir/IR/Verifier.h"
 #include "passes/Plan/Cost/LayerChain.h"
 #include <climits>
@@ -109,8 +110,7 @@ OwningOpRef<ModuleOp> RepeatedBlocks::keep(int kept) const {
     if (StringAttr name = variable.getSymNameAttr();
         after.contains(name) || !before.contains(name))
       body.getOperations().insert(copy->getIterator(), variable->clone());
-  ScopedDiagnosticHandler ignore(trained.getContext(),
-                                 [](Diagnostic &) { return success(); });
+  const HideDiagnostics hidden(trained.getContext());
   if (failed(verify(*module)))
     return nullptr;
   return module;

@@ -10,6 +10,7 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
+#include "dialects/Partita/HiddenDiagnostics.h"
 #include "passes/Plan/Cost/FusedStep.h"
 #include "passes/Plan/Cost/StepChain.h"
 #include "passes/Plan/Search/Tuning.h"
@@ -141,8 +142,7 @@ Savings savingsOf(ModuleOp trained, const StepGraph &graph,
       !lists.empty() && savings.everything) {
     // A list whose weights no layer reads matches nothing, which is no error of
     // the user's.
-    ScopedDiagnosticHandler ignore(trained.getContext(),
-                                   [](Diagnostic &) { return success(); });
+    const HideDiagnostics hidden(trained.getContext());
     std::optional<Recomputing> blocks =
         recomputingOf(trained, graph, machine, lists);
     if (blocks && blocks->memory < 1)

@@ -8,4 +8,4 @@
 partita_add_runtime_library(PartitaCommGroup
   Communicator.cpp
   Pipe.cpp
-  LINK PartitaDeviceStream)
+  LINK PartitaDeviceStream PartitaRuntimeIO)

@@ -7,6 +7,8 @@
 
 #include "partita/pipe.h"
 
+#include "io/Digest.h"
+
 #include <algorithm>
 #include <deque>
 #include <map>
@@ -117,18 +119,15 @@ void Pipe::numberPeersInJob() { state->names = state->group.members(); }
 void Pipe::connect() {
   std::sort(state->channels.begin(), state->channels.end(),
             [](const auto *a, const auto *b) { return a->number < b->number; });
-  // By direction and peer, an FNV-1a hash of what the mailboxes hold.
-  std::map<std::pair<bool, int>, std::uint64_t> edges;
+  // By direction and peer, a hash of what the mailboxes hold.
+  std::map<std::pair<bool, int>, Digest> edges;
   for (const PipeChannel::State *channel : state->channels)
     for (const Mailbox &mailbox : channel->mailboxes) {
       if (mailbox.count == 0)
         continue;
-      std::uint64_t &hash =
-          edges.try_emplace({channel->sends, mailbox.peer}, 0xcbf29ce484222325)
-              .first->second;
-      for (std::int64_t word : {std::int64_t(channel->number),
-                                std::int64_t(mailbox.type), mailbox.count})
-        hash = (hash ^ std::uint64_t(word)) * 0x100000001b3;
+      const std::int64_t words[] = {channel->number, std::int64_t(mailbox.type),
+                                    mailbox.count};
+      edges[{channel->sends, mailbox.peer}].add(words, sizeof(words));
     }
   if (edges.empty())
     return;
@@ -138,7 +137,8 @@ void Pipe::connect() {
       state->greetings.emplace(device, words.size() * sizeof(std::uint64_t));
   PeerMessages messages(edges.size());
   std::size_t next = 0;
-  for (const auto &[edge, hash] : edges) {
+  for (const auto &[edge, digest] : edges) {
+    const std::uint64_t hash = digest.value();
     messages[next] = {edge.first, edge.second,
                       memory.data() + next * sizeof(hash), DType::u64, 1};
     messages[next].label = "the first exchange";

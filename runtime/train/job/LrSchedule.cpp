@@ -7,8 +7,8 @@
 
 #include "train/job/LrSchedule.h"
 
-#include "base/CommandLine.h"
 #include "checkpoint/Index.h"
+#include "text/CommandLine.h"
 #include "text/Quantity.h"
 
 #include <algorithm>

@@ -12,10 +12,10 @@
 
 #include "train/job/Options.h"
 
-#include "base/CommandLine.h"
 #include "base/ServerGroups.h"
 #include "data/FileNames.h"
 #include "data/OpenData.h"
+#include "text/CommandLine.h"
 #include "text/Quantity.h"
 #include "text/Spelling.h"
 
@@ -486,9 +486,6 @@ static void checkAgainstProgram(const Options &options,
       options.schedule.table.empty())
     throw UsageError(
         "--min-lr is above the learning rate, expected at most --lr");
-  if (!options.checkpoint.empty() && !program.isResumable)
-    throw UsageError("--checkpoint: this program does not describe its state; "
-                     "compile the model again");
   if (options.topK > 0 && !program.evalLabelRank)
     throw UsageError("--top-k: this program has no class scores, expected one "
                      "with a cross-entropy loss");

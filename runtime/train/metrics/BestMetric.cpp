@@ -7,8 +7,8 @@
 
 #include "train/metrics/BestMetric.h"
 
-#include "base/CommandLine.h"
 #include "data/FileNames.h"
+#include "text/CommandLine.h"
 
 #include <algorithm>
 #include <cmath>

@@ -7,8 +7,8 @@
 
 #include "train/replicas/CodedMean.h"
 
-#include "base/MixCodes.h"
 #include "device/stream/AtOnceStream.h"
+#include "io/MixCodes.h"
 #include "partita/shares.h"
 
 #include <numeric>

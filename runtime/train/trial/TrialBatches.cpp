@@ -202,7 +202,8 @@ Rows TrialBatches::gatherRows(const Tensor &tensor, std::int64_t counting) {
   const Range counted{0, counting * sampleSizeOf(tensor)};
   std::vector<std::byte> part =
       takePrediction(entry, tensor, counted, run.rank, /*keepsBuffer=*/true);
-  return asRows(gatherParts(entry, tensor, counted, std::move(part), run.world), tensor);
+  return asRows(gatherParts(entry, tensor, counted, std::move(part), run.world),
+                tensor);
 }
 
 std::vector<double> TrialBatches::sumRows(const Tensor &tensor,

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Generates the table of docs/reference/attention.md, and prints it if the page
+// Generates the table of docs/reference/kernels.md, and prints it if the page
 // has another.
 //
 //===----------------------------------------------------------------------===//

@@ -9,9 +9,10 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Parser/Parser.h"
-#include "llvm/Support/JSON.h"
+#include "runtime/io/Json.h"
 #include "llvm/Support/raw_ostream.h"
 #include "gtest/gtest.h"
+#include <nlohmann/json.hpp>
 
 using namespace mlir;
 using namespace partita;
@@ -258,26 +259,20 @@ TEST_F(Comparisons, TablesAndTracesCanBeReadBack) {
     llvm::raw_string_ostream os(json);
     printJson(*found, trace, os);
   }
-  llvm::Expected<llvm::json::Value> figures = llvm::json::parse(json);
-  ASSERT_TRUE(bool(figures)) << llvm::toString(figures.takeError());
   EXPECT_NEAR(
-      *figures->getAsObject()->getObject("step")->getNumber("seconds_measured"),
+      partita::jsonOrNull(json)["step"]["seconds_measured"].get<double>(),
       12e-3, 1e-12);
   {
     llvm::raw_string_ostream os(combined);
     printCombinedTrace(*module, classes, simulation, trace, os);
   }
-  llvm::Expected<llvm::json::Value> lanes = llvm::json::parse(combined);
-  ASSERT_TRUE(bool(lanes)) << llvm::toString(lanes.takeError());
+  const partita::Json lanes = partita::jsonOrNull(combined);
   // Measured and simulated, the launch has the same name on the same lane.
   std::vector<std::pair<std::string, double>> matmuls;
-  for (const llvm::json::Value &value :
-       *lanes->getAsObject()->getArray("traceEvents")) {
-    const llvm::json::Object &event = *value.getAsObject();
-    if (event.getString("name") == "nn.matmul" && event.getInteger("pid") < 2)
-      matmuls.push_back(
-          {event.getString("cat")->str(), *event.getNumber("dur")});
-  }
+  for (const partita::Json &event : lanes.at("traceEvents"))
+    if (event.at("name") == "nn.matmul" && event.at("pid") < 2)
+      matmuls.emplace_back(event.at("cat").get<std::string>(),
+                           event.at("dur").get<double>());
   ASSERT_EQ(matmuls.size(), 4u);
   EXPECT_EQ(matmuls[0].first, "measured");
   EXPECT_NEAR(matmuls[0].second, 1000, 1e-6);

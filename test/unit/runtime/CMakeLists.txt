@@ -6,9 +6,9 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_unit_test(RuntimeTest
-  base/CommandLineTest.cpp
+  text/CommandLineTest.cpp
   base/LaunchTest.cpp
-  base/MixCodesTest.cpp
+  io/MixCodesTest.cpp
   base/PhiloxTest.cpp
   base/ServerGroupsTest.cpp
   base/TileTest.cpp

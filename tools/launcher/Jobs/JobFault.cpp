@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/launcher/Jobs/JobFault.h"
-#include "runtime/base/CommandLine.h"
 #include "runtime/io/Json.h"
+#include "runtime/text/CommandLine.h"
 #include "llvm/ADT/STLExtras.h"
 #include <csignal>
 #include <cstring>

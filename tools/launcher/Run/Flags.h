@@ -13,7 +13,7 @@
 #ifndef PARTITA_TOOLS_LAUNCHER_RUN_FLAGS_H
 #define PARTITA_TOOLS_LAUNCHER_RUN_FLAGS_H
 
-#include "runtime/base/CommandLine.h"
+#include "runtime/text/CommandLine.h"
 
 namespace partita::launch {
 

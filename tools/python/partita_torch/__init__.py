@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from .training.seeded_loader import SeededLoader
     from .workers.seeding import SeededDataset
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "InputError",

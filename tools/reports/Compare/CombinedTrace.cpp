@@ -10,10 +10,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/SPMD/IR/SPMDDialect.h"
+#include "passes/Analysis/Simulator/TraceEvents.h"
 #include "tools/reports/Compare/Alignment.h"
 #include "tools/reports/Compare/Comparison.h"
 #include "llvm/ADT/STLExtras.h"
-#include "llvm/Support/JSON.h"
 #include <map>
 
 using namespace mlir;
@@ -45,7 +45,7 @@ public:
   Writer(ModuleOp module, const std::vector<SimClass> &classes,
          const Simulation &simulation, const Trace &trace,
          llvm::raw_ostream &os)
-      : classes(classes), simulation(simulation), trace(trace), json(os),
+      : classes(classes), simulation(simulation), trace(trace), events(os),
         classOf(size_t(trace.ranks)) {
     for (auto [c, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>()))
       for (int64_t rank : classOp.getRanks())
@@ -54,61 +54,22 @@ public:
   }
 
   void write() {
-    json.object([&] {
-      json.attribute("displayTimeUnit", "ms");
-      json.attributeArray("traceEvents", [&] {
-        for (int64_t rank = 0; rank < trace.ranks; ++rank) {
-          name(2 * rank, "rank " + std::to_string(rank) + ", measured");
-          name(2 * rank + 1, "rank " + std::to_string(rank) + " (class " +
-                                 classes[classOf[size_t(rank)]].name +
-                                 "), simulated");
-          writeMeasured(rank);
-          writeSimulated(rank);
-        }
-      });
-    });
+    for (int64_t rank = 0; rank < trace.ranks; ++rank) {
+      name(2 * rank, "rank " + std::to_string(rank) + ", measured");
+      name(2 * rank + 1, "rank " + std::to_string(rank) + " (class " +
+                             classes[classOf[size_t(rank)]].name +
+                             "), simulated");
+      writeMeasured(rank);
+      writeSimulated(rank);
+    }
   }
 
 private:
-  void metadata(StringRef what, int64_t pid, int64_t tid, StringRef text) {
-    json.object([&] {
-      json.attribute("ph", "M");
-      json.attribute("name", what);
-      json.attribute("pid", pid);
-      json.attribute("tid", tid);
-      json.attributeObject(
-          "args", [&] { json.attribute("name", llvm::json::fixUTF8(text)); });
-    });
-  }
-
   void name(int64_t pid, StringRef text) {
-    metadata("process_name", pid, 0, text);
+    events.nameProcess(pid, text);
     for (auto [lane, title] : llvm::enumerate(kLanes))
       if (int64_t(lane) != copyLane || trace.device == "cuda")
-        metadata("thread_name", pid, int64_t(lane), title);
-  }
-
-  void event(int64_t pid, int64_t lane, StringRef name, StringRef category,
-             double begin, double seconds, StringRef layer, StringRef section,
-             int64_t step, double bytes) {
-    json.object([&] {
-      json.attribute("ph", "X");
-      json.attribute("name", llvm::json::fixUTF8(name));
-      json.attribute("cat", category);
-      json.attribute("pid", pid);
-      json.attribute("tid", lane);
-      json.attribute("ts", 1e6 * begin);
-      json.attribute("dur", 1e6 * seconds);
-      json.attributeObject("args", [&] {
-        json.attribute("step", step);
-        if (!section.empty())
-          json.attribute("phase", llvm::json::fixUTF8(section));
-        if (!layer.empty())
-          json.attribute("layer", llvm::json::fixUTF8(layer));
-        if (bytes > 0)
-          json.attribute("bytes", int64_t(bytes));
-      });
-    });
+        events.nameLane(pid, int64_t(lane), title);
   }
 
   static int64_t laneOf(const TraceSpan &span) {
@@ -144,10 +105,11 @@ private:
       auto it = actions.find(&span);
       const SimAction *action =
           it == actions.end() ? nullptr : &program.step[it->second];
-      event(2 * rank, laneOf(span), action ? action->name : span.name,
-            "measured", span.begin, span.seconds(),
-            action ? action->layer : span.layer,
-            action ? action->section : span.section, span.step, span.bytes);
+      events.addSpan(2 * rank, laneOf(span), action ? action->name : span.name,
+                     span.begin, span.seconds(),
+                     {action ? action->section : span.section,
+                      action ? action->layer : span.layer, span.bytes,
+                      "measured", span.step});
     }
   }
 
@@ -156,21 +118,23 @@ private:
     for (const TraceSpan &step : trace.spans[size_t(rank)]) {
       if (step.kind != TraceSpan::Kind::step)
         continue;
-      event(2 * rank + 1, stepLane, step.name, "simulated", step.begin,
-            simulation.stepSeconds, "", "", step.step, 0);
+      events.addSpan(2 * rank + 1, stepLane, step.name, step.begin,
+                     simulation.stepSeconds,
+                     {"", "", 0, "simulated", step.step});
       for (const SimSpan &span : simulation.spans)
         if (span.inClass == classOf[size_t(rank)] && !span.isMean &&
             !span.isCopy())
-          event(2 * rank + 1, int64_t(span.lane), span.name, "simulated",
-                step.begin + span.begin, span.end - span.begin, span.layer,
-                span.section, step.step, span.bytes);
+          events.addSpan(
+              2 * rank + 1, int64_t(span.lane), span.name,
+              step.begin + span.begin, span.end - span.begin,
+              {span.section, span.layer, span.bytes, "simulated", step.step});
     }
   }
 
   const std::vector<SimClass> &classes;
   const Simulation &simulation;
   const Trace &trace;
-  llvm::json::OStream json;
+  TraceEvents events;
   std::vector<size_t> classOf;
 };
 
@@ -180,7 +144,6 @@ void printCombinedTrace(ModuleOp module, const std::vector<SimClass> &classes,
                         const Simulation &simulation, const Trace &trace,
                         llvm::raw_ostream &os) {
   Writer(module, classes, simulation, trace, os).write();
-  os << '\n';
 }
 
 } // namespace partita::compare

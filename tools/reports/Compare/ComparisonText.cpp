@@ -9,12 +9,13 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "runtime/io/Json.h"
 #include "tools/reports/Compare/Comparison.h"
 #include "tools/reports/Writers/Printer.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/raw_ostream.h"
+#include <nlohmann/json.hpp>
 
 using llvm::formatv;
 using llvm::StringRef;
@@ -173,66 +174,62 @@ void printCsv(const Comparison &comparison, llvm::raw_ostream &os) {
   report::Printer(os, /*isCsv=*/true).table(table);
 }
 
+static void addSeconds(Json &object, const Pair &seconds) {
+  object["seconds_simulated"] = seconds.predicted;
+  object["seconds_measured"] = seconds.measured;
+  object["residual"] = seconds.residual();
+  object["accuracy"] = seconds.accuracy();
+}
+
+static Json rowsAsJson(const Comparison &comparison,
+                       const std::vector<Row> &rows) {
+  Json list = Json::array();
+  for (const Row &row : rows) {
+    Json &entry = list.emplace_back();
+    if (!row.call.empty())
+      entry["call"] = row.call;
+    entry["layer"] = row.layer;
+    entry["section"] = row.section;
+    entry["on_comm_stream"] = row.isOnComm;
+    entry["count"] = row.count;
+    addSeconds(entry, row.seconds);
+    entry["share_of_step"] = shareOf(comparison, row.seconds);
+    entry["constants"] = std::string(cost::nameOf(row.basis));
+    if (row.call.empty())
+      continue;
+    entry["wait_for_later_ranks_simulated"] = row.wait.predicted;
+    entry["wait_for_later_ranks_measured"] = row.wait.measured;
+  }
+  return list;
+}
+
 void printJson(const Comparison &comparison, const Trace &trace,
                llvm::raw_ostream &os) {
-  llvm::json::OStream json(os, /*IndentSize=*/1);
-  auto pair = [&](const Pair &seconds) {
-    json.attribute("seconds_simulated", seconds.predicted);
-    json.attribute("seconds_measured", seconds.measured);
-    json.attribute("residual", seconds.residual());
-    json.attribute("accuracy", seconds.accuracy());
-  };
-  auto text = [&](StringRef key, StringRef value) {
-    json.attribute(key, llvm::json::fixUTF8(value));
-  };
-  auto rows = [&](StringRef key, const std::vector<Row> &list) {
-    json.attributeArray(key, [&] {
-      for (const Row &row : list)
-        json.object([&] {
-          if (!row.call.empty())
-            text("call", row.call);
-          text("layer", row.layer);
-          text("section", row.section);
-          json.attribute("on_comm_stream", row.isOnComm);
-          json.attribute("count", row.count);
-          pair(row.seconds);
-          json.attribute("share_of_step", shareOf(comparison, row.seconds));
-          text("constants", cost::nameOf(row.basis));
-          if (row.call.empty())
-            return;
-          json.attribute("wait_for_later_ranks_simulated", row.wait.predicted);
-          json.attribute("wait_for_later_ranks_measured", row.wait.measured);
-        });
-    });
-  };
-  json.object([&] {
-    text("program", trace.program);
-    text("schedule", trace.schedule);
-    json.attribute("ranks", trace.ranks);
-    text("ranks_are", trace.ranksAre);
-    json.attribute("threads_per_rank", trace.threads);
-    json.attribute("batch", trace.batch);
-    json.attribute("steps", comparison.steps);
-    for (const auto &sum : sumsOf(comparison))
-      json.attributeObject(sum.first, [&] { pair(sum.second); });
-    if (comparison.hasLayers)
-      rows("layers", comparison.layers);
-    rows("calls", comparison.calls);
-    json.attributeArray("constants", [&] {
-      for (const Blame &blame : comparison.blames)
-        json.object([&] {
-          text("constants", cost::nameOf(blame.basis));
-          json.attribute("rows", blame.rows);
-          pair(blame.seconds);
-          json.attribute("sum_of_residuals", blame.off);
-        });
-    });
-    json.attribute("arena_bytes_scheduled", comparison.scheduledBytes);
-    json.attribute("arena_bytes_planned", comparison.plannedBytes);
-    json.attribute("arena_bytes_measured", comparison.arenaBytes);
-    text("advice", comparison.advice);
-  });
-  os << '\n';
+  Json json = {{"program", trace.program},
+               {"schedule", trace.schedule},
+               {"ranks", trace.ranks},
+               {"ranks_are", trace.ranksAre},
+               {"threads_per_rank", trace.threads},
+               {"batch", trace.batch},
+               {"steps", comparison.steps}};
+  for (const auto &[name, seconds] : sumsOf(comparison))
+    addSeconds(json[std::string(name)], seconds);
+  if (comparison.hasLayers)
+    json["layers"] = rowsAsJson(comparison, comparison.layers);
+  json["calls"] = rowsAsJson(comparison, comparison.calls);
+  json["constants"] = Json::array();
+  for (const Blame &blame : comparison.blames) {
+    Json &entry = json["constants"].emplace_back();
+    entry["constants"] = std::string(cost::nameOf(blame.basis));
+    entry["rows"] = blame.rows;
+    addSeconds(entry, blame.seconds);
+    entry["sum_of_residuals"] = blame.off;
+  }
+  json["arena_bytes_scheduled"] = comparison.scheduledBytes;
+  json["arena_bytes_planned"] = comparison.plannedBytes;
+  json["arena_bytes_measured"] = comparison.arenaBytes;
+  json["advice"] = comparison.advice;
+  os << dumpJson(json, /*indent=*/1) << '\n';
 }
 
 } // namespace partita::compare

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// What `partita reproduce` prints; see docs/reference/measurements.md.
+// What `partita reproduce` prints; see docs/reference/benchmarks.md.
 //
 //===----------------------------------------------------------------------===//
 

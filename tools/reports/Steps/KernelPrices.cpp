@@ -12,7 +12,8 @@
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Cost/GpuCost.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
-#include "llvm/Support/JSON.h"
+#include "runtime/io/Json.h"
+#include <nlohmann/json.hpp>
 
 using namespace mlir;
 
@@ -61,18 +62,17 @@ void printKernelPrices(llvm::raw_ostream &os, ModuleOp module,
       used.machine.groups[cost::placeOf(used.machine, first).group].kind;
   for (const auto &[description, entry] : countLaunches(module)) {
     const auto &[shape, count] = entry;
-    llvm::json::Object line{
-        {"launch", llvm::cantFail(llvm::json::parse(description))},
-        {"count", count},
-        {"bytes", shape.bytes},
-        {"seconds", cost::launchSeconds(shape, device)}};
+    Json line = {{"launch", jsonOrNull(description)},
+                 {"count", count},
+                 {"bytes", shape.bytes},
+                 {"seconds", cost::launchSeconds(shape, device)}};
     const cost::StagedCopies copies = cost::stagedCopiesOf(shape);
     if (const cost::GpuEfficiency *gpu = cost::efficiencyOf(device);
         gpu && copies.launches > 0) {
       line["staged_bytes"] = copies.bytes;
       line["staged_seconds"] = cost::GpuCost(device, *gpu).seconds(copies);
     }
-    os << llvm::json::Value(std::move(line)) << '\n';
+    os << dumpJson(line) << '\n';
   }
 }
 

@@ -12,7 +12,6 @@
 #include "runtime/io/Json.h"
 #include "runtime/io/TrainingNotes.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/JSON.h"
 #include <nlohmann/json.hpp>
 
 using namespace llvm;
@@ -101,7 +100,7 @@ std::string ClassList::str() const {
   if (form == Form::lines || form == Form::commas) {
     StringRef separator = form == Form::lines ? "\n" : ",";
     bool isPlain = none_of(names, [&](StringRef name) {
-      return name.contains(separator) || !json::isUTF8(name);
+      return name.contains(separator) || !isUtf8(name);
     });
     return isPlain ? join(names, separator) : dumpJson(names);
   }

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "base/MixCodes.h"
+#include "io/MixCodes.h"
 
 #include <gtest/gtest.h>
 

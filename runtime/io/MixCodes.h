@@ -12,8 +12,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_RUNTIME_BASE_MIXCODES_H
-#define PARTITA_RUNTIME_BASE_MIXCODES_H
+#ifndef PARTITA_RUNTIME_IO_MIXCODES_H
+#define PARTITA_RUNTIME_IO_MIXCODES_H
 
 #include <cstdint>
 
@@ -36,4 +36,4 @@ void decodeMix(const std::uint8_t *codes, std::int64_t count, int bits,
 
 } // namespace partita
 
-#endif // PARTITA_RUNTIME_BASE_MIXCODES_H
+#endif // PARTITA_RUNTIME_IO_MIXCODES_H

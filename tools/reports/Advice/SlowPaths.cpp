@@ -5,8 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "SlowPaths.h"
-#include "UnfusedLayers.h"
+#include "tools/reports/Advice/SlowPaths.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/StepOrder.h"
@@ -14,13 +13,14 @@
 #include "passes/Fuse/Passes.h"
 #include "passes/Simplify/Passes.h"
 #include "runtime/text/Quantity.h"
+#include "tools/reports/Advice/UnfusedLayers.h"
 #include "llvm/Support/FormatVariadic.h"
 
 #include <map>
 
 using namespace mlir;
 
-namespace partita::driver {
+namespace partita::advice {
 
 namespace {
 
@@ -364,4 +364,4 @@ std::string describeHugeConvolution(ModuleOp module) {
       spmd::locationName(largest.getLoc()), most);
 }
 
-} // namespace partita::driver
+} // namespace partita::advice

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "base/CommandLine.h"
+#include "text/CommandLine.h"
 
 #include <gtest/gtest.h>
 

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_RUNTIME_BASE_ERRORREPORT_H
-#define PARTITA_RUNTIME_BASE_ERRORREPORT_H
+#ifndef PARTITA_RUNTIME_TEXT_ERRORREPORT_H
+#define PARTITA_RUNTIME_TEXT_ERRORREPORT_H
 
 #include <cstdlib>
 #include <fcntl.h>
@@ -31,4 +31,4 @@ inline void reportToCaller(const std::string &message) {
 
 } // namespace partita
 
-#endif // PARTITA_RUNTIME_BASE_ERRORREPORT_H
+#endif // PARTITA_RUNTIME_TEXT_ERRORREPORT_H

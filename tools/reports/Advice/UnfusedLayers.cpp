@@ -10,14 +10,14 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "UnfusedLayers.h"
+#include "tools/reports/Advice/UnfusedLayers.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/IR/SymbolTable.h"
 #include "llvm/ADT/MapVector.h"
 
 using namespace mlir;
 
-namespace partita::driver {
+namespace partita::advice {
 
 namespace {
 
@@ -253,4 +253,4 @@ std::vector<UnfusedLayer> findUnfusedLayers(Block &step) {
   return LayerFinder(step).find();
 }
 
-} // namespace partita::driver
+} // namespace partita::advice

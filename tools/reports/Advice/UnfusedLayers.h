@@ -5,15 +5,15 @@
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_TOOLS_PARTITA_UNFUSEDLAYERS_H
-#define PARTITA_TOOLS_PARTITA_UNFUSEDLAYERS_H
+#ifndef PARTITA_TOOLS_REPORTS_ADVICE_UNFUSEDLAYERS_H
+#define PARTITA_TOOLS_REPORTS_ADVICE_UNFUSEDLAYERS_H
 
 #include "dialects/NN/IR/NNOps.h"
 #include "llvm/ADT/SetVector.h"
 
 #include <vector>
 
-namespace partita::driver {
+namespace partita::advice {
 
 struct UnfusedLayer {
   enum class Kind {
@@ -37,6 +37,6 @@ struct UnfusedLayer {
 /// Finds them by their structure, in a training step before partitioning.
 std::vector<UnfusedLayer> findUnfusedLayers(mlir::Block &step);
 
-} // namespace partita::driver
+} // namespace partita::advice
 
-#endif // PARTITA_TOOLS_PARTITA_UNFUSEDLAYERS_H
+#endif // PARTITA_TOOLS_REPORTS_ADVICE_UNFUSEDLAYERS_H

@@ -4,20 +4,18 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// The only source that includes CLI11, which is slow to compile.
-//
-//===----------------------------------------------------------------------===//
 
-#include "base/CommandLine.h"
+#include "text/CommandLine.h"
 
-#include "base/ErrorReport.h"
+#include "text/ErrorReport.h"
 
-#include <CLI/App.hpp>
-#include <CLI/Config.hpp>
-#include <CLI/Formatter.hpp>
-
+#include <algorithm>
+#include <iostream>
+#include <map>
 #include <numeric>
+#include <ranges>
+#include <sstream>
+#include <utility>
 
 using namespace partita;
 
@@ -77,14 +75,9 @@ std::string optionRow(const CommandLine::Option &option,
                  text, kHelpColumn);
 }
 
-/// Ends the parsing at --help.
-struct CallForTopic : CLI::CallForAllHelp {
-  explicit CallForTopic(std::string topic) : topic(std::move(topic)) {}
-  std::string topic;
-};
-
-[[noreturn]] void refuse(const std::string &message) {
-  throw CLI::ValidationError(message);
+std::string join(std::ranges::range auto &&words, std::string_view separator) {
+  return words | std::views::join_with(separator) |
+         std::ranges::to<std::string>();
 }
 
 } // namespace
@@ -160,7 +153,6 @@ CommandLine::Option &CommandLine::number(std::string name, std::string value,
                                          double low, double high) {
   return custom({std::move(name), std::move(value), std::move(help),
                  [&target, low, high](const std::string &given) -> std::string {
-                   // CLI11 would round twice, by way of long double.
                    char *end = nullptr;
                    target = std::strtod(given.c_str(), &end);
                    if (!given.empty() && !*end && target >= low &&
@@ -177,7 +169,6 @@ CommandLine::Option &CommandLine::number(std::string name, std::string value,
 
 std::string CommandLine::readInteger(const std::string &text, std::int64_t low,
                                      std::int64_t high, std::int64_t &value) {
-  // CLI11 would read 010 as 8 and ignore an overflow.
   char *end = nullptr;
   errno = 0;
   value = std::strtoll(text.c_str(), &end, 10);
@@ -193,7 +184,7 @@ std::string CommandLine::readInteger(const std::string &text, std::int64_t low,
 CommandLine::Option &CommandLine::choice(std::string name, const Words &choices,
                                          std::string help,
                                          std::string &target) {
-  std::string value = CLI::detail::join(choices, "|");
+  std::string value = join(choices, "|");
   return custom({std::move(name), value, std::move(help),
                  [&target, choices, value](const std::string &given) {
                    target = given;
@@ -215,9 +206,7 @@ CommandLine::Option &CommandLine::toggle(std::string name, std::string help,
 std::string CommandLine::unknown(const std::string &word) const {
   if (!subcommands.empty())
     return "unknown command '" + word + "'; the commands are " +
-           CLI::detail::join(
-               subcommands, [](const Subcommand &each) { return each.name; },
-               ", ");
+           join(subcommands | std::views::transform(&Subcommand::name), ", ");
   if (word[0] != '-')
     return "found '" + word + "', expected an option that begins with --";
   std::string meant = suggest(word);
@@ -309,75 +298,53 @@ std::string CommandLine::suggest(const std::string &word) const {
   return meant;
 }
 
-/// CLI11 would take "-o=x" for the file "=x", "-opt" for the file "pt", and the
-/// word after "--name=" for its value. This gives every option one value, in
-/// a word of its own.
-CommandLine::Words CommandLine::normalize(const Words &words) const {
-  Words result;
+CommandLine::Outcome CommandLine::split(const Words &words,
+                                        Words &others) const {
+  Outcome outcome;
   for (auto word = words.begin(); word != words.end(); ++word) {
     std::string name = word->substr(0, word->find('='));
     if (name.size() < 2 || name[0] != '-') {
       if (!subcommands.empty())
-        refuse(unknown(*word));
-      result.push_back(*word);
+        return {"", unknown(*word)};
+      others.push_back(*word);
       continue;
     }
-    if (name == "-h")
-      throw CLI::CallForHelp();
-    if (name == "--help")
-      throw CallForTopic(name != *word ? word->substr(name.size() + 1)
-                         : word + 1 != words.end() ? word[1]
-                                                   : "");
-    auto option =
-        std::find_if(options.begin(), options.end(),
-                     [&](const Option &each) { return each.name == name; });
-    if (option == options.end())
-      refuse(unknown(name));
-    bool attached = name != *word;
+    bool attached = name != *word, isLast = word + 1 == words.end();
     std::string value = word->substr(name.size() + attached);
+    if (name == "-h")
+      return {shortHelp(), ""};
+    if (name == "--help")
+      return {helpOn(attached || isLast ? value : word[1]), ""};
+    auto option = std::ranges::find(options, name, &Option::name);
+    if (option == options.end())
+      return {"", unknown(name)};
     if (attached && option->value.empty())
-      refuse("option " + name + " takes no value");
+      return {"", "option " + name + " takes no value"};
     bool follows = !attached && needsValue(*option);
-    if (follows ? word + 1 == words.end()
-                : attached && value.empty() && !needsValue(*option))
-      refuse("option " + name + " needs a value: " + option->value);
-    result.insert(result.end(), {name, follows ? *++word : value});
+    if (follows ? isLast : attached && value.empty() && !needsValue(*option))
+      return {"", "option " + name + " needs a value: " + option->value};
+    outcome.given.emplace_back(name, follows ? *++word : value);
   }
-  return result;
+  return outcome;
 }
 
 CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
   if (words == Words{"--list-options"})
     return {listOptions(), ""};
-  try {
-    Outcome outcome;
-    CLI::App app;
-    app.allow_extras();
-    for (const Option &option : options) {
-      auto set = [&option, &outcome](const CLI::results_t &given) {
-        outcome.given.emplace_back(option.name,
-                                   option.value.empty() ? "" : given.back());
-        if (std::string fault = option.apply(given.back()); !fault.empty())
-          refuse("option " + option.name + ": " + fault);
-        return true;
-      };
-      if (option.set)
-        app.add_option(option.name, CLI::callback_t(set))->trigger_on_parse();
-    }
-    Words normal = normalize(words);
-    app.parse(Words(normal.rbegin(), normal.rend()));
-    if (operands)
-      *operands = app.remaining();
-    else if (app.remaining_size() > 0)
-      refuse(unknown(app.remaining().front()));
+  Words others;
+  Outcome outcome = split(words, others);
+  if (!outcome.output.empty() || !outcome.error.empty())
     return outcome;
-  } catch (const CLI::CallForHelp &) {
-    return {shortHelp(), ""};
-  } catch (const CallForTopic &call) {
-    return {helpOn(call.topic), ""};
-  } catch (const CLI::Error &error) {
-    return {"", error.what()};
-  }
+  for (const auto &[name, value] : outcome.given)
+    if (std::string fault =
+            std::ranges::find(options, name, &Option::name)->apply(value);
+        !fault.empty())
+      return {"", "option " + name + ": " + fault};
+  if (operands)
+    *operands = std::move(others);
+  else if (!others.empty())
+    return {"", unknown(others.front())};
+  return outcome;
 }
 
 std::optional<int> CommandLine::parse(const Words &words) const {
@@ -444,14 +411,17 @@ std::string CommandLine::describeTopics() const {
   Words topics;
   for (const Section &each : sections())
     if (!each.heading.empty())
-      topics.push_back(CLI::detail::to_lower(
-          each.heading.substr(0, each.heading.find(' '))));
+      topics.push_back(each.heading.substr(0, each.heading.find(' ')) |
+                       std::views::transform([](unsigned char letter) {
+                         return char(std::tolower(letter));
+                       }) |
+                       std::ranges::to<std::string>());
   return topics.size() < kFewestTopics
              ? ""
              : helpRow(
                    "",
                    "--help TOPIC prints the section of a flag, or one of: " +
-                       CLI::detail::join(topics, ", "),
+                       join(topics, ", "),
                    0);
 }
 

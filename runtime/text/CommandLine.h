@@ -5,13 +5,13 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The front of CLI11 for every program of Partita. Nothing here throws, so that
-// the compiler's tools can use it too.
+// Every program of Partita reads its options with this. Nothing here throws, so
+// that the compiler's tools can use it too.
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_RUNTIME_BASE_COMMANDLINE_H
-#define PARTITA_RUNTIME_BASE_COMMANDLINE_H
+#ifndef PARTITA_RUNTIME_TEXT_COMMANDLINE_H
+#define PARTITA_RUNTIME_TEXT_COMMANDLINE_H
 
 #include <cstdint>
 #include <functional>
@@ -230,7 +230,8 @@ private:
   std::string describeTopics() const;
   static std::string readInteger(const std::string &text, std::int64_t low,
                                  std::int64_t high, std::int64_t &value);
-  Words normalize(const Words &words) const;
+  /// Pairs options with their values, sets none, and collects the other words.
+  Outcome split(const Words &words, Words &others) const;
   std::string unknown(const std::string &word) const;
   std::string listOptions() const;
 
@@ -244,4 +245,4 @@ private:
 
 } // namespace partita
 
-#endif // PARTITA_RUNTIME_BASE_COMMANDLINE_H
+#endif // PARTITA_RUNTIME_TEXT_COMMANDLINE_H

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_TOOLS_PARTITA_SLOWPATHS_H
-#define PARTITA_TOOLS_PARTITA_SLOWPATHS_H
+#ifndef PARTITA_TOOLS_REPORTS_ADVICE_SLOWPATHS_H
+#define PARTITA_TOOLS_REPORTS_ADVICE_SLOWPATHS_H
 
 #include "passes/Phases/Pipelines.h"
 #include "llvm/ADT/StringMap.h"
@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-namespace partita::driver {
+namespace partita::advice {
 
 /// Follows unfused layers through a compilation by the names of their nodes.
 class SlowPaths {
@@ -60,6 +60,6 @@ private:
 /// has to cut it into tiles, or "".
 std::string describeHugeConvolution(mlir::ModuleOp module);
 
-} // namespace partita::driver
+} // namespace partita::advice
 
-#endif // PARTITA_TOOLS_PARTITA_SLOWPATHS_H
+#endif // PARTITA_TOOLS_REPORTS_ADVICE_SLOWPATHS_H
