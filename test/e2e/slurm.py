@@ -136,7 +136,7 @@ def launches(setting: Setting) -> None:
 
 def job_script() -> str:
     """That of the manual, for two CPU tasks that never finish by themselves."""
-    page = (HERE.parents[1] / "docs" / "reference" / "schedulers.md").read_text()
+    page = (HERE.parents[1] / "docs" / "reference" / "clusters.md").read_text()
     script = page.split("\n## A compiled program under Slurm\n")[1].split("```sh\n")[1].split("```")[0]
     for pattern, replacement in (
             ("--nodes=.*", "--ntasks=2 --cpus-per-task=1"),

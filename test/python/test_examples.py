@@ -46,7 +46,7 @@ COMMANDS = re.findall(r"\| `(.*)` \|", manual.EXAMPLES.read_text())
 ) = COMMANDS
 # This maps the commands of the main README to the output that it shows.
 SHOWN = dict(manual.transcript(manual.README))
-COPY, FIRST_JOB, QUESTION, *SIMULATED, UNEQUAL = SHOWN
+COPY, *COMPILATION, FIRST_JOB, QUESTION = SHOWN
 
 
 @pytest.fixture(autouse=True)
@@ -112,12 +112,29 @@ def test_the_wheel_has_the_examples(monkeypatch):
 
 
 def test_the_readme_shows_a_plan_and_its_program():
-    assert SIMULATED[0].splitlines() == [LLAMA, LLAMA_PLAN]
-    for commands in SIMULATED:
-        follow_readme(commands)
+    for commands in COMPILATION:
+        said = follow_readme(commands)
+    assert float(re.findall(r"mean loss ([\d.]+)", said)[-1]) < 0.5
 
 
-def test_the_first_job_of_the_readme_is_that_of_the_examples():
+def test_llama_gets_a_pipeline_and_its_program():
+    follow(LLAMA)
+    assert "decision: a pipeline of 8 stages; 8 ranks" in follow(LLAMA_PLAN)
+    said = follow(
+        "partita compile --config llama.yaml --plan llama.json --emit source -o src"
+    )
+    assert "291 gradients reduced and used once; no races" in said
+    manual.assert_excerpt(
+        [
+            "pipe.transfer({backward0In.receive(i)});",
+            "backward0(i);",
+            "forward0(i + 15);",
+        ],
+        Path("src/train.cu").read_text(),
+    )
+
+
+def test_the_chats_of_the_readme_are_those_of_the_examples():
     assert COPY == "partita-torch examples && cd examples"
     assert (FIRST_JOB, QUESTION) == (CHATS, ASK)
     manual.assert_excerpt(SHOWN[COPY], partita_torch("examples"))
@@ -192,9 +209,7 @@ def test_gpt():
 
 
 def test_unequal_hosts_and_the_walk():
-    assert UNEQUAL.startswith(CONVNET)
-    follow_readme(UNEQUAL)
-
+    follow(CONVNET)
     follow(PLAN)
     shares = re.search(r"data=(\d+)/(\d+)", Path("plan.json").read_text())
     fast, slow = map(int, shares.groups())

@@ -10,7 +10,6 @@ model trains to other numbers.
 
 import argparse
 import contextlib
-import importlib.metadata
 import json
 import multiprocessing
 import os
@@ -26,10 +25,7 @@ from libraries_models import Step, catalogue
 from libraries_trial import (
     FAILS,
     LEFT_OUT,
-    LOSS_TOLERANCE,
-    STEPS,
     TRAINS,
-    UPDATE_TOLERANCE,
     WRONG,
     trial,
 )
@@ -84,51 +80,6 @@ def tally(results: Results) -> str:
     return f"{verdicts.count(TRAINS)} of {len(verdicts) - verdicts.count(LEFT_OUT)}"
 
 
-def page(results: Results, arguments: argparse.Namespace) -> str:
-    names = "torch", "transformers", "timm", "diffusers"
-    versions = ", ".join(f"{x} {importlib.metadata.version(x)}" for x in names)
-    untried = verdicts_in(results).count(LEFT_OUT)
-    text = f"""# Models of whole libraries
-
-## An unseen draw
-
-**136 of 150 architectures (91 %) trained at the first try.** They were drawn at random from transformers, timm, torchvision and diffusers.
-Each was made small, got random weights, and took three steps of SGD on two CPU ranks. Only those that PyTorch could train at that size were counted.
-Losses had to be within 0.01 % of PyTorch's, and gradients and updates within 0.5 %, plus ten times the change that noise of 1e-6 causes in PyTorch itself.
-
-- The 136 include 15 models that needed a setting which their export advised: a fixed batch size.
-- They also include ten models that use random numbers. These ran, but were not compared with PyTorch.
-- The other 14 failed. Seven of them were refused: three R-CNNs, two forms of I-BERT, JetMoE and BigBird.
-  Three exceeded the tolerance, probably through rounding or ties in a top-k. The remaining four train with the current version.
-
-**No script in the repository repeats this draw.** It was measured once, mostly with programs built with `-O0`.
-The sweep below can be repeated, but leaves out so many models that its pass rate is too optimistic.
-
-## A repeatable sweep
-
-**{tally(results)} architectures drawn at random train as in PyTorch.** Another {untried} were drawn and left out. This page is generated, with {versions}:
-
-    tools/bench libraries --each {arguments.each} --seed {arguments.seed} --page docs/reference/libraries.md
-
-Each model is made small, gets random weights and takes {STEPS} steps of SGD on two CPU ranks, without dropout and on other samples than its export saw.
-Its losses must be within {100 * LOSS_TOLERANCE:g} % of PyTorch's, and the update of all weights within {100 * UPDATE_TOLERANCE:g} %. The tables give both relative errors.
-
-A model is left out if PyTorch cannot train it with these sizes and samples, or if rounding changes PyTorch's own update by half that tolerance.
-Partita never sees those, so the share favours models with ordinary inputs. Some [code that looks at values](value-dependence.md) is refused.
-"""
-    for field, models in results.items():
-        text += f"\n## {field}: {tally({field: models})}\n\n| model | result | detail |\n|---|---|---|\n"
-        left_out = []
-        for name, (verdict, detail) in sorted(models.items()):
-            if verdict == LEFT_OUT:
-                left_out.append(f"`{name}`")
-            else:
-                text += f"| `{name}` | {verdict} | {detail.replace('|', '&#124;')} |\n"
-        if left_out:
-            text += f"\nLeft out: {', '.join(left_out)}.\n"
-    return text
-
-
 def run(arguments: argparse.Namespace) -> None:
     # A forked process cannot use the threads of its parent.
     torch.set_num_threads(1)
@@ -155,8 +106,6 @@ def run(arguments: argparse.Namespace) -> None:
             missing -= verdict != LEFT_OUT
             print(f"{field}, {name}: {verdict} ({detail})", flush=True)
     print(f"{tally(results)} train")
-    if arguments.page:
-        arguments.page.write_text(page(results, arguments))
     if WRONG in verdicts_in(results):
         sys.exit(
             "bench: error: a model trains to other numbers than in PyTorch"
@@ -179,10 +128,4 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         type=int,
         default=900,
         help="at most, for a model; default: 900",
-    )
-    add(
-        "--page",
-        type=Path,
-        metavar="FILE",
-        help="write the results as Markdown",
     )

@@ -17,7 +17,7 @@ HEAD = """\
 # Python API
 
 These are the public names of `partita_torch`. [From PyTorch](../guide/from-pytorch.md) has examples, and the `options` of `train` are the
-[flags of `partita train`](flags.md#partita-train). Other pages have the rules for [compiled modules](compiled-modules.md), [steps](steps.md), [a script's objects](script-objects.md) and
+[flags of `partita train`](flags.md#partita-train). Other pages have the rules for [compiled modules](compiled-modules.md), [scripts](scripts.md) and
 [repeated calls](commands.md#partita_torchtrain). `partita_torch.__version__` is the version."""
 FIRST = ["compile", "train", "export", "load_pretrained", "match"]
 

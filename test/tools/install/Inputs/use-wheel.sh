@@ -53,7 +53,7 @@ bash -ex readme.sh 2>&1 | tee said
 test -s examples/chats.run/adapter/adapter_model.safetensors
 grep -q '"loss"' examples/chats.run/metrics.jsonl
 grep -q '^after: *In short' said
-grep -q '^decision: a pipeline of 8 stages' said
+grep -q '^epoch 4/4 ' said
 grep -q '^proved: ' said
 grep -q '^ *equal shares ' said
 
