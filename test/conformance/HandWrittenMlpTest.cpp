@@ -345,7 +345,8 @@ TEST_F(HandWrittenMlp, TheDeathOfOneProcessEndsAll) {
     GTEST_SKIP() << "no MPI";
   EXPECT_EQ(stopWith("KILL", "$(pgrep -P $job | tail -n 1)", /*mpi=*/true),
             128 + SIGKILL);
-  EXPECT_FALSE(fs::exists(folder / "s" / "parameters.safetensors"));
+  // The first rank has kept the whole snapshot.
+  EXPECT_TRUE(fs::exists(folder / "s" / "parameters.safetensors"));
 }
 
 } // namespace
