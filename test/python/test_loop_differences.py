@@ -86,18 +86,63 @@ def test_modes_that_show_no_choice_are_accepted():
         enter_training(Layers(a=loaded.requires_grad_(False).eval()))
 
 
-def test_a_scheduler_whose_numbers_are_epochs_needs_its_interval(unlaunched):
-    def objects(span):
-        optimizer = optim.SGD(module.parameters(), 0.1)
-        cosine = lr_scheduler.CosineAnnealingLR(optimizer, span)
-        chain = lr_scheduler.ChainedScheduler([cosine])
-        return dict(optimizer=optimizer, scheduler=chain, epochs=4, lr=None)
+def warmed_cosine(optimizer, span):
+    parts = [
+        lr_scheduler.LinearLR(optimizer, 0.1, total_iters=2),
+        lr_scheduler.CosineAnnealingLR(optimizer, span - 2),
+    ]
+    return lr_scheduler.SequentialLR(optimizer, parts, [2])
 
-    module, data = Layers(), pairs()
+
+def chained_cosine(optimizer, span):
+    cosine = lr_scheduler.CosineAnnealingLR(optimizer, span)
+    return lr_scheduler.ChainedScheduler([cosine])
+
+
+def scheduled(make):
+    """The run has 4 epochs of 3 steps."""
+    module = Layers()
+    optimizer = optim.SGD(module.parameters(), 0.1)
+    objects = dict(optimizer=optimizer, scheduler=make(optimizer))
+    return (module, pairs(), "mse"), objects | dict(epochs=4, lr=None)
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda x: chained_cosine(x, 4),
+        lambda x: warmed_cosine(x, 200),
+        lambda x: lr_scheduler.StepLR(x, 5),
+        lambda x: lr_scheduler.MultiStepLR(x, [6, 9]),
+        lambda x: lr_scheduler.PolynomialLR(x, 100),
+        lambda x: lr_scheduler.ExponentialLR(x, 0.3),
+        lambda x: lr_scheduler.LambdaLR(x, lambda epoch: 0.95**epoch),
+    ],
+)
+def test_a_scheduler_whose_numbers_may_be_epochs_needs_its_interval(
+    unlaunched, make
+):
+    job, objects = scheduled(make)
     with pytest.raises(InputError, match='scheduler_interval="epoch"'):
-        train(module, data, "mse", **objects(4))
-    accepted(module, data, "mse", scheduler_interval="step", **objects(4))
-    accepted(module, data, "mse", **objects(12))
+        train(*job, **objects)
+
+
+@pytest.mark.parametrize(
+    ("make", "interval"),
+    [
+        (lambda x: chained_cosine(x, 4), "step"),
+        (lambda x: chained_cosine(x, 12), None),
+        (lambda x: warmed_cosine(x, 12), None),
+        (lambda x: warmed_cosine(x, 5000), None),
+        (lambda x: lr_scheduler.StepLR(x, 30), None),
+        (lambda x: lr_scheduler.OneCycleLR(x, 0.1, 20), None),
+        (lambda x: lr_scheduler.LambdaLR(x, [*range(13)].__getitem__), None),
+        (lambda x: transformers.get_scheduler("linear", x, 2, 100), None),
+    ],
+)
+def test_a_scheduler_of_steps_is_accepted(unlaunched, make, interval):
+    job, objects = scheduled(make)
+    accepted(*job, scheduler_interval=interval, **objects)
 
 
 def test_float64_needs_a_precision():

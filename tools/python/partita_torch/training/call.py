@@ -195,7 +195,9 @@ class Call:
                 )
             earlier = resumed.accepted() if resumed else None
             self._preparation.plan(export, earlier, self._continues)
-            objects.check_intervals()
+            # A run goes on with the interval that it began with.
+            if not resumed or self._resumes_another(resumed):
+                objects.check_intervals()
             for line in objects.describe():
                 script.say(line)
         is_known = run and run.notes.graph == export.graph

@@ -85,7 +85,7 @@ def train(
             returns the learning rate or changes the groups, or a list of these.
         scheduler_interval: Whether it acts after each "step" or "epoch"; a list
             has one for each scheduler. Default: "step", but a scheduler whose
-            numbers fit the epochs is refused.
+            numbers may be epochs is refused.
         max_length: The greatest length of a DataLoader's batches, or a dict of
             lengths by field. Default: the longest found.
         pad_values: What fields are padded with. Default: as the loader pads them.

@@ -22,6 +22,7 @@ from . import plateau
 from .optimizers import Group, check, count_updates, groups_of, is_state
 from .runs import Run
 from .schedule_table import ScheduleTable
+from .schedule_units import may_count_epochs
 from .schedulers import Scheduler, on_copies, stepping
 
 TABLE, STATE = "schedule.csv", "optimizer.safetensors"
@@ -252,35 +253,22 @@ class Optimization:
             )
 
     def check_intervals(self) -> None:
-        """Refuses to step a scheduler after each step if its numbers are epochs."""
-        for each in self.schedulers:
+        """Refuses to step a scheduler after each step if its numbers may be epochs."""
+        rates = self.table.values["lr"]
+        # Otherwise both intervals give the same settings.
+        matters = self._per_epoch > 1 and any(
+            min(each) < max(each) for each in self.table.values.values()
+        )
+        for each in self.schedulers if matters else ():
             is_open = each.is_assumed and not (
                 each.counts_epochs or each.is_plateau
             )
-            if is_open and self._is_meant_for_epochs(each.own):
+            if is_open and may_count_epochs(each.own, self._last, rates):
                 raise InputError(
-                    f"{each.name} would act after each step, but its numbers fit "
-                    'the epochs; pass scheduler_interval="epoch", or "step" if '
+                    f"{each.name} would act after each step, but its numbers may "
+                    'be epochs; pass scheduler_interval="epoch", or "step" if '
                     "the loop steps it after each batch"
                 )
-
-    def _is_meant_for_epochs(self, scheduler: Any) -> bool:
-        # SequentialLR and ChainedScheduler have their numbers in their parts.
-        if any(
-            map(
-                self._is_meant_for_epochs, getattr(scheduler, "_schedulers", ())
-            )
-        ):
-            return True
-        spans = [
-            getattr(scheduler, x, 0) for x in ("T_max", "T_0", "step_size")
-        ]
-        span = max(*spans, *getattr(scheduler, "milestones", ()))
-        rates = self.table.values["lr"]
-        vanishes = hasattr(scheduler, "gamma") and rates[-1] < 1e-8 * max(rates)
-        return vanishes or (
-            self._per_epoch > 1 and 0 < span <= self._last // self._per_epoch
-        )
 
     def only_of(self, names: Collection[str]) -> "Optimization":
         """Returns the same translation for some of the parameters."""
