@@ -8,6 +8,7 @@
 #include "passes/Analysis/Calibration/MachineShortForm.h"
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "passes/Analysis/Calibration/Ethernet.h"
+#include "passes/Analysis/Calibration/MachineWriter.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
 #include "llvm/ADT/StringExtras.h"
@@ -300,17 +301,26 @@ llvm::Error ShortFormReader::readCard(StringRef text, Cards &cards) {
                 name, nearest.question()));
   }
   if (std::string hint; sized.contains(':')) {
-    if (!parseQuantity(memory, Unit::bytes, hint))
+    const std::optional<double> bytes =
+        parseQuantity(memory, Unit::bytes, hint);
+    if (!bytes)
       return wrongShortForm(formatv(
           "'{0}' is no size of memory, as in {1}:40GB{2}", memory, name, hint));
     // A card that is sold with this size has a preset with its own bandwidth.
     const DeviceKind *sold = memory.ends_with_insensitive("gb")
                                  ? findCardPreset((name + memory).str())
                                  : nullptr;
-    if (sold)
+    if (sold) {
       cards.preset = sold;
-    else
+    } else if (cards.preset->type == DeviceType::cuda &&
+               *bytes < kSmallestGpu) {
+      cards.memory = formatBytes(memoryOfGpu(*bytes));
+      assume("a small card leaves " +
+             formatBytes(*bytes - memoryOfGpu(*bytes)) +
+             " to CUDA and its libraries");
+    } else {
       cards.memory = memory.str();
+    }
   } else if (isA100(name)) {
     assume("the A100 with 80 GB");
   }

@@ -139,4 +139,11 @@ void printMachine(const Machine &machine, llvm::raw_ostream &os) {
   }
 }
 
+double memoryOfGpu(double free) {
+  // The reader takes the reserve only from a large memory. A tiny card cannot
+  // spare all of it.
+  return free >= kSmallestGpu ? free
+                              : std::max({free - kGpuReserve, free / 2, 1.0});
+}
+
 } // namespace partita::cost

@@ -20,6 +20,9 @@ namespace partita::cost {
 /// Figures that presets or calibrations supply are left to them.
 void printMachine(const Machine &machine, llvm::raw_ostream &os);
 
+/// Returns the `memory` of a machine file for a GPU with so many free bytes.
+double memoryOfGpu(double free);
+
 } // namespace partita::cost
 
 #endif // PARTITA_PASSES_ANALYSIS_CALIBRATION_MACHINEWRITER_H

@@ -23,15 +23,6 @@ bool isWithin(double factor, double a, double b) {
   return std::max(a, b) <= factor * std::min(a, b);
 }
 
-/// Returns the `memory` of a machine file for so many free bytes.
-double memoryOfGpu(double free) {
-  // The reader takes the reserve only from a large memory. A tiny card cannot
-  // spare all of it.
-  return free >= cost::kSmallestGpu
-             ? free
-             : std::max({free - cost::kGpuReserve, free / 2, 1.0});
-}
-
 cost::DeviceKind kindOf(const Gpu &gpu, int64_t sharers) {
   cost::DeviceKind kind = gpu.scaledPreset();
   if (!gpu.hasPreset() || cost::computeCapabilityOf(kind) != gpu.capability)
@@ -39,7 +30,7 @@ cost::DeviceKind kindOf(const Gpu &gpu, int64_t sharers) {
         gpu.capability > 0
             ? llvm::formatv("{0} (sm_{1})", gpu.name, gpu.capability).str()
             : gpu.name;
-  kind.memory = memoryOfGpu(gpu.freeBytes / double(sharers));
+  kind.memory = cost::memoryOfGpu(gpu.freeBytes / double(sharers));
   return kind;
 }
 
