@@ -77,13 +77,12 @@ DiagnosticPrinter::DiagnosticPrinter(MLIRContext *context, bool showRemarks,
                                      llvm::raw_ostream &os)
     : ScopedDiagnosticHandler(context) {
   setHandler(
-      [this, showRemarks, &os, hasBug = false](Diagnostic &diagnostic) mutable {
+      [showRemarks, &os, hasBug = false](Diagnostic &diagnostic) mutable {
         // A remark with a note advises the user, and is always shown.
         if (diagnostic.getSeverity() == DiagnosticSeverity::Remark &&
             !showRemarks && diagnostic.getNotes().empty())
           return success();
         if (diagnostic.getSeverity() == DiagnosticSeverity::Error) {
-          ++errors;
           // An error that is captured for a table ends no command.
           if (&os == &llvm::errs())
             reportWithNotes(diagnostic);

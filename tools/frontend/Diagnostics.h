@@ -19,11 +19,6 @@ public:
   explicit DiagnosticPrinter(mlir::MLIRContext *context,
                              bool showRemarks = false,
                              llvm::raw_ostream &os = llvm::errs());
-
-  unsigned getNumErrors() const { return errors; }
-
-private:
-  unsigned errors = 0;
 };
 
 /// Collects the diagnostics of a context while it lives.
