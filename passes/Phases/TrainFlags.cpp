@@ -96,7 +96,7 @@ static void bindLoss(CommandLine &line, PipelineOptions &options) {
       .recorded([&] { return recordLoss(options); });
   line.text("--output", "NAME",
             "the output, inner tensor or node that feeds the loss (default: "
-            "the first output)",
+            "the first output that depends on a weight and an input)",
             options.output)
       .recorded(textOf(options.output));
   bindChoice(line, "--output-kind",

@@ -105,7 +105,8 @@ def require_config(name: str) -> Path:
         return file
     raise InputError(
         f"cannot find the model '{name}'; expected a Hugging Face Hub name or "
-        "a folder with a config.json"
+        "a folder with a config.json. If the name is right, check the "
+        "connection, and for a gated or private model run `hf auth login`"
     )
 
 

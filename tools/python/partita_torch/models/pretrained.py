@@ -358,9 +358,9 @@ def _auto_class(config: Any, task: str | None, num_labels: int | None) -> Any:
     if type(config) not in auto._model_mapping:
         raise InputError(
             f"transformers has no model of the type '{config.model_type}' for "
-            f"the task {task}; give another --task, or write the model with "
-            "partita_torch.export and pass that file to partita plan or "
-            "partita train"
+            f"the task {task}, and the only tasks are {', '.join(TASKS)}; give "
+            "another --task, or write the model with partita_torch.export and "
+            "pass that file to partita plan or partita train"
         )
     return auto
 
