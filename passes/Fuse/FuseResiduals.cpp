@@ -140,9 +140,9 @@ void fuseSum(LayerNormGradOp grad) {
       grad.getGamma(), dsum, dropout ? dropout->kept : Value(), grad.getEps(),
       grad.getRms(), dropout ? dropout->mask.getRatioAttr() : FloatAttr());
   fused->setDiscardableAttrs(grad->getDiscardableAttrDictionary());
-  SmallVector<Value> replaced = {dx, dbranch, grad.getDgamma(), grad.getDbeta(),
-                                 dbias};
-  llvm::erase(replaced, Value());
+  const Value all[] = {dx, dbranch, grad.getDgamma(), grad.getDbeta(), dbias};
+  auto replaced = llvm::to_vector(
+      llvm::make_filter_range(all, [](Value each) { return bool(each); }));
   for (auto [before, now] : llvm::zip_equal(replaced, fused.getResults()))
     before.replaceAllUsesWith(now);
 }
