@@ -156,10 +156,11 @@ def test_float64_needs_a_precision():
 
 
 @pytest.mark.full
-def test_float64_trains_in_the_precision_that_is_given():
+@pytest.mark.parametrize("how", [dict(loss="mse"), dict(step=squared_error)])
+def test_float64_trains_in_the_precision_that_is_given(how):
     module, data = Layers().double(), np.random.randn(8, 2, 4)
     theirs, data = copy.deepcopy(module), list(map(tuple, data))
-    train(module, data, "mse", precision="fp32")
+    train(module, data, precision="fp32", **how)
     loop(theirs, data, squared_error)
     expect_state(module, theirs)
 

@@ -10,9 +10,11 @@ from typing import Any
 import torch
 from torch import nn
 
+from ..devices.choice import Habits
 from ..errors import InputError
 from ..exporting.snapshot import Snapshot
 from ..exporting.tracing.autocast import outside_of_autocast
+from ..rehearsal.own_batches import map_tensors
 from ..workers import fields
 from .batches import FieldPath, children_of, fields_in, rebuild, spell
 from .binding import Binding, Loss, Parameters, bind
@@ -102,6 +104,7 @@ class Recipe:
         self.parts = self.eval_parts = 1
         # If set, what lies outside the step's autocast regions stays in fp32.
         self.follows_regions = False
+        self._is_float64 = Habits.of(module).weights == torch.float64
         self.root = Step(self)
         self.paths = self._name_fields()
         for kind in self._counts.values():
@@ -222,6 +225,11 @@ class Recipe:
 
     def call(self, batch: Any, done: torch.Tensor | None) -> Any:
         """Calls the script's code for a batch, after so many steps."""
+        # Data arrives in float32, which such a module's layers would refuse.
+        if self._is_float64:
+            batch = map_tensors(
+                batch, lambda x: x.double() if x.is_floating_point() else x
+            )
         results = self._call_script(batch, done)
         if (self.parts, self.eval_parts) != (1, 1):
             name = self.loss_flag.removeprefix("output:")
