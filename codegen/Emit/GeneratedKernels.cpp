@@ -518,7 +518,8 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
   // A GPU may get a step before the host knows whether loss scaling has skipped
   // the last one, and so how many updates there have been.
   bool isCountOpen =
-      halves && launch.op()->getParentOfType<ModuleOp>()->hasAttr(kUnscaleAttr);
+      halves && hasSteps &&
+      launch.op()->getParentOfType<ModuleOp>()->hasAttr(kUnscaleAttr);
   TermPrinter host{/*isDouble=*/true,
                    {{formula.lr.name, "rank.lr"},
                     {formula.t.name, isCountOpen ? "t" : "rank.updateIndex"}},

@@ -121,10 +121,14 @@ struct GeneratedCall {
 /// The generated kernels of a program.
 class GeneratedKernels {
 public:
-  explicit GeneratedKernels(bool halves) : halves(halves) {}
+  explicit GeneratedKernels(bool halves, bool hasSteps = true)
+      : halves(halves), hasSteps(hasSteps) {}
 
   /// See `cType`.
   const bool halves;
+  /// False for a program that only times launches. It has no `Rank`, and so no
+  /// count of updates.
+  const bool hasSteps;
 
   /// Whether such a launch is done by generated code.
   static bool generates(llvm::StringRef kernel);

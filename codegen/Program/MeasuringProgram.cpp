@@ -32,7 +32,7 @@ std::string bufferArgument(StringRef type, size_t index) {
 /// The distinct launches of a measuring program.
 class LaunchTable {
 public:
-  explicit LaunchTable(bool halves) : kernels(halves) {}
+  explicit LaunchTable(bool halves) : kernels(halves, /*hasSteps=*/false) {}
 
   LogicalResult add(const Launch &launch, const MeasuringOptions &options) {
     for (size_t c = 0; c < launch.numClasses(); ++c) {
