@@ -117,6 +117,8 @@ def scheduled(make):
         lambda x: lr_scheduler.PolynomialLR(x, 100),
         lambda x: lr_scheduler.ExponentialLR(x, 0.3),
         lambda x: lr_scheduler.LambdaLR(x, lambda epoch: 0.95**epoch),
+        lambda x: lr_scheduler.LambdaLR(x, lambda e: max(0, 1 - e / 4)),
+        lambda x: lr_scheduler.MultiplicativeLR(x, lambda _: 0.3),
     ],
 )
 def test_a_scheduler_whose_numbers_may_be_epochs_needs_its_interval(

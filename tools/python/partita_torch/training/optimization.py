@@ -254,7 +254,6 @@ class Optimization:
 
     def check_intervals(self) -> None:
         """Refuses to step a scheduler after each step if its numbers may be epochs."""
-        rates = self.table.values["lr"]
         # Otherwise both intervals give the same settings.
         matters = self._per_epoch > 1 and any(
             min(each) < max(each) for each in self.table.values.values()
@@ -263,7 +262,7 @@ class Optimization:
             is_open = each.is_assumed and not (
                 each.counts_epochs or each.is_plateau
             )
-            if is_open and may_count_epochs(each.own, self._last, rates):
+            if is_open and may_count_epochs(each.own, self._last, self.table):
                 raise InputError(
                     f"{each.name} would act after each step, but its numbers may "
                     'be epochs; pass scheduler_interval="epoch", or "step" if '

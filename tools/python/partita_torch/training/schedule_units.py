@@ -8,29 +8,29 @@ epochs although the trial has three. It is taken for steps only if the run has
 just 200 steps.
 """
 
+import bisect
 import contextlib
 import inspect
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
-from torch.optim.lr_scheduler import ExponentialLR
+from .schedule_table import ScheduleTable
 
 _SPANS = "T_max", "T_0", "step_size", "total_iters"
 _MOST_EPOCHS = 1000
-# Nobody means an exponential decay to leave less of the rate.
-_LEAST_SHARE = 1e-4
+# Nobody means to spend half of a run at a smaller share of the highest rate.
+_LEAST_SHARE = 0.01
 
 
-def may_count_epochs(
-    scheduler: Any, steps: int, rates: Sequence[float]
-) -> bool:
-    """The run has so many `steps`, and the `rates` if it counts those."""
+def may_count_epochs(scheduler: Any, steps: int, table: ScheduleTable) -> bool:
+    """The run has so many `steps`, and this `table` if it counts those."""
+    rates = table.values["lr"]
+    middle = bisect.bisect(table.steps, steps // 2 + 1) - 1
+    if max(rates[middle:]) < _LEAST_SHARE * max(rates):
+        return True
     ends = [0]
     for part, begin in _parts(scheduler, 0):
-        if isinstance(part, ExponentialLR):
-            if rates[-1] < _LEAST_SHARE * max(rates):
-                return True
-        elif any(map(_takes_epoch, getattr(part, "lr_lambdas", ()))):
+        if any(map(_takes_epoch, getattr(part, "lr_lambdas", ()))):
             return True
         spans = [getattr(part, name, 0) for name in _SPANS]
         ends.append(begin + max(*spans, *getattr(part, "milestones", ())))
