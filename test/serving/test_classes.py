@@ -120,6 +120,22 @@ def test_new_head(h, head, batch, flags):
     assert metadata()["labels"] == "0,1,2,3,4"
 
 
+@forms("cpu")
+@pytest.mark.parametrize(
+    ("sides", "labels", "is_sequence"),
+    [([1, 1], [], False), ([2, 2], [2, 2], False), ([4], [4], True)],
+)
+def test_only_sequences_print_a_perplexity(h, sides, labels, is_sequence):
+    net = Net(x=[6, 3, *sides])
+    net.Conv("x", net.weight(3, 3, *[1] * len(sides)))
+    save(net)
+    write_data(
+        x=randn(6, 3, *sides), labels=np.random.randint(3, size=[6, *labels])
+    )
+    h.compile("--batch 6")
+    assert ("perplexity" in h.start("--epochs 0 --eval")) == is_sequence
+
+
 @forms(full="cpu")
 @pytest.mark.parametrize("dynamo", [False, True])
 def test_new_head_of_a_module(h, dynamo):

@@ -366,7 +366,7 @@ void Evaluation::report(const EvaluationResult &result) {
   // It is a figure of sequences, which people do not ask of other labels.
   if (const std::optional<Tensor> &losses = evaluator().evalLoss;
       result.perplexity && losses && result.scores.dice.empty() &&
-      losses->dims.size() > 1)
+      losses->dims.size() > 1 && elementsOf(losses->dims) > losses->dims[0])
     std::printf("\nperplexity          %.6g", *result.perplexity);
   std::printf("\n");
   std::fflush(stdout);
