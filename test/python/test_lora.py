@@ -168,7 +168,8 @@ def test_patterns_reach_experts_as_in_peft():
     assert "its own alpha" not in expect_first_loss_from("earlier", model)
 
     said = lint("--lora", "gate_proj=2")
-    assert "does not reach the experts; add --lora up_proj=RANK" in said
+    assert "does not reach the experts" in said
+    assert "add --lora up_proj=RANK" in said
     assert "up_proj" in lint("--lora", "experts.gate_proj=2", status=1)
     adapters = lint("--lora", "*down_proj=2").partition("\nadapters")[2]
     assert "mlp.down_proj" in adapters and "experts.down_proj" in adapters

@@ -326,9 +326,10 @@ def test_masked_language_model():
     assert tokenize(rows, PACK) == 0
     assert export_folder(PACK) == 0
     run("partita compile m.onnx --batch 2 --class-axis -1 -o train")
-    said = run("./train --data data --threads 1 --steps 1 --metrics log")
-    assert "masking.json' masks" in said
+    run("./train --data data --threads 1 --steps 1 --metrics log")
     assert 0 < first_loss() < 10
+    Path("data/masking.json").unlink()
+    assert "labels" in run("./train --data data --steps 1", status=1)
 
 
 @pytest.mark.full
