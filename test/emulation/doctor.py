@@ -22,7 +22,7 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / "sweep"), str(TESTS / "tools" / "train")]
 import stand_ins  # noqa: E402
-from exactness import Toolchain  # noqa: E402
+from quick_build import Toolchain  # noqa: E402
 
 KERNELS = TESTS.parent / "runtime" / "kernels" / "cuda"
 # Each changes a source of the runtime or of the program by a script of sed, or
@@ -82,7 +82,8 @@ def emulate_measuring(link_file):
     return shutil.copy(build / "bin" / "partita", "prefix/bin")
 
 
-def main(link_file, card, fault, *arguments):
+def emulate_host(link_file, card, fault="none"):
+    """Gives this process and its children the GPUs and their compilers."""
     place, edit = FAULTS[fault]
     dropped = edit if place == "a call" else ""
     card, count = getattr(stand_ins, card), 1 if dropped else 2
@@ -112,6 +113,10 @@ def main(link_file, card, fault, *arguments):
         PARTITA_EMULATION_ARCH=card[1].replace(".", ""),
         PARTITA_EMULATION_CUDNN_VERSION="92800",
     )
+
+
+def main(link_file, card, fault, *arguments):
+    emulate_host(link_file, card, fault)
     calibrates = "calibration" in arguments
     partita = emulate_measuring(link_file) if calibrates else "partita"
     os.execvp(partita, ["partita", "doctor", *arguments])
